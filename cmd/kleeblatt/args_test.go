@@ -134,14 +134,21 @@ func TestShellWords(t *testing.T) {
 
 func TestExecResult(t *testing.T) {
 	for out, want := range map[string]string{
-		"":                 "[] {}",
-		" \n":              "[] {}",
-		"[1, 2]\n":         "[[1,2]] {}",
-		"12\n":             "[12] {}",
-		"plain\ntext\n":    `["plain\ntext"] {}`,
-		"not utf-8 \xFF\n": "[\"not utf-8 \uFFFD\"] {}",
+		"":                   "[] {}",
+		" \n":                "[] {}",
+		"[1, 2]\n":           "[[1,2]] {}",
+		"12\n":               "[12] {}",
+		"plain\ntext\n":      `["plain\ntext"] {}`,
+		"\ufeff[1]\r\n":      "[[1]] {}",
+		"\xff\xfe4\x002\x00": "[42] {}",
 	} {
-		args, kwargs, err := payloadFromOutput([]byte(out)).JSON()
+		payload, err := payloadFromOutput([]byte(out))
+		if err != nil {
+			t.Errorf("%q: %v", out, err)
+			continue
+		}
+
+		args, kwargs, err := payload.JSON()
 		if got := string(args) + " " + string(kwargs); err != nil || got != want {
 			t.Errorf("%q: %s, %v, want %s", out, got, err, want)
 		}

@@ -43,6 +43,11 @@ func runCall(ctx context.Context, args []string, io stdio) error {
 		return usageErrorf("--timeout cannot be negative")
 	}
 
+	// Calls without arguments are common in scripts that are fed through a pipe, so a pipe is no
+	// sign of a mistake.
+	if lacksPayload(args[1:]) && isUnreadFile(io.stdin) {
+		return errInputIgnored
+	}
 	payload, err := parsePayload(args[1:])
 	if err != nil {
 		return err

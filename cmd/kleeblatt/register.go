@@ -39,8 +39,8 @@ status 1.
 --exec runs COMMAND in the shell for each call. It passes the positional arguments as $1, $2, … (strings as they
 are, other values as JSON) and {"procedure":…,"args":[…],"kwargs":{…}} on standard input. The standard output is
 the result: a JSON value if it is valid JSON, otherwise a string. If the command fails, the caller gets the error
-` + execFailedURI + ` with the command's standard error output. When the caller cancels the call,
-register kills the command.
+` + execFailedURI + ` with the command's standard error output. Output that is not Unicode text is
+also a failure. When the caller cancels the call, register kills the command.
 `,
 }
 
@@ -111,7 +111,7 @@ func execHandler(shellLine string) client.Handler {
 			payload := client.Args(err.Error(), text)
 			return client.Payload{}, &client.Error{Type: wamp.Invocation, URI: execFailedURI, Payload: payload}
 		}
-		return payloadFromOutput(out.Bytes()), nil
+		return payloadFromOutput(out.Bytes())
 	}
 }
 
@@ -166,13 +166,17 @@ func shellArgsFromJSON(list json.RawMessage) ([]string, error) {
 
 // payloadFromOutput converts a command's output to a single argument, or to none if the output is
 // empty.
-func payloadFromOutput(out []byte) client.Payload {
-	text := bytes.TrimSpace(out)
+func payloadFromOutput(out []byte) (client.Payload, error) {
+	text, err := decodeInput(out)
+	text = strings.TrimSpace(text)
 	switch {
-	case len(text) == 0:
-		return client.Payload{}
-	case json.Valid(text):
-		return client.Args(json.RawMessage(text))
+	case err != nil:
+		payload := client.Args("the command's output "+err.Error(), "")
+		return client.Payload{}, &client.Error{Type: wamp.Invocation, URI: execFailedURI, Payload: payload}
+	case text == "":
+		return client.Payload{}, nil
+	case json.Valid([]byte(text)):
+		return client.Args(json.RawMessage(text)), nil
 	}
-	return client.Args(strings.ToValidUTF8(string(text), "\uFFFD"))
+	return client.Args(text), nil
 }

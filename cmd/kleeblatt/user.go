@@ -10,10 +10,12 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/term"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/base/textfile"
 	"kleeblatt/internal/node/config"
 )
 
@@ -115,9 +117,20 @@ func readPassword(ctx context.Context, name string, io stdio) (auth.Secret, erro
 }
 
 func readLine(in io.Reader) (string, error) {
-	// The 3 extra bytes hold a CRLF and reveal a password that is too long.
-	b, err := io.ReadAll(io.LimitReader(in, maxPasswordBytes+3))
-	return strings.TrimRight(string(b), "\r\n"), err
+	// The limit holds a password in UTF-16, and reveals one that is too long.
+	b, err := io.ReadAll(io.LimitReader(in, 4*maxPasswordBytes))
+	if err != nil {
+		return "", err
+	}
+
+	text, err := textfile.Decode(b)
+	if err == nil && !utf8.Valid(text) {
+		err = errNotUTF8
+	}
+	if err != nil {
+		return "", fmt.Errorf("the password %w", err)
+	}
+	return strings.TrimRight(string(text), "\n"), nil
 }
 
 // promptHidden reads a line from a terminal without echo. It restores the terminal even if ctx is

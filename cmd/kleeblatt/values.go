@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	"kleeblatt/internal/client"
 )
@@ -16,13 +17,21 @@ Each remaining argument is a JSON value, or key=JSON for a keyword argument. An 
 does not start like a JSON object, array or string is treated as a string: hello means "hello".
 `
 
-var keywordArgumentPattern = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_.-]*)=(.*)$`)
+// keywordArgumentPattern matches key=VALUE. The zero-width joiners are a part of words in some
+// scripts.
+var keywordArgumentPattern = regexp.MustCompile(`(?s)^([\pL_][\pL\pM\pN\x{200c}\x{200d}_.-]*)=(.*)$`)
 
 // parsePayload converts command-line arguments to positional and keyword arguments.
 func parsePayload(words []string) (client.Payload, error) {
 	args := []any{}
 	kwargs := map[string]any{}
-	for _, w := range words {
+	for i, word := range words {
+		// A shell drops the zero bytes of UTF-16, so an argument can only be UTF-8.
+		w, err := decodeInput([]byte(word))
+		if err != nil || !utf8.ValidString(word) {
+			return client.Payload{}, usageErrorf("argument %d of the payload %v", i+1, errNotUTF8)
+		}
+
 		if m := keywordArgumentPattern.FindStringSubmatch(w); m != nil {
 			if _, twice := kwargs[m[1]]; twice {
 				return client.Payload{}, usageErrorf("duplicate keyword argument %s", m[1])
@@ -47,6 +56,11 @@ func parsePayload(words []string) (client.Payload, error) {
 // parsePayloadValue passes JSON through unchanged, so that numbers lose no digits. Other text
 // becomes a string.
 func parsePayloadValue(word string) (any, error) {
+	word, err := decodeInput([]byte(word))
+	if err != nil {
+		return nil, usageErrorf("an argument of the payload %v", err)
+	}
+
 	if json.Valid([]byte(word)) {
 		return json.RawMessage(word), nil
 	}

@@ -9,11 +9,12 @@ import (
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"kleeblatt/internal/base/pemfile"
 )
 
 const (
@@ -23,9 +24,9 @@ const (
 	// minSecretBytes is the minimum length of a shared secret, as RFC 7518 requires for HS256. A
 	// shorter one is unsafe, because anyone who has a token can test guesses of the secret offline.
 	minSecretBytes = 32
-	// maxTokenKeys limits the keys of a file, because a token without a kid is verified with all of
-	// them.
-	maxTokenKeys = 32
+	// maxCandidateKeys limits the keys with which one token is verified. A token and a key that
+	// both have a kid are tried only if the two are equal.
+	maxCandidateKeys = 32
 	// maxKeyWarnings limits the skipped keys of a file that are reported one by one.
 	maxKeyWarnings = 8
 )
@@ -106,10 +107,8 @@ func isPublicKey(text string) bool {
 	if err != nil {
 		der = []byte(text)
 	}
-	return slices.ContainsFunc([]string{"PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"}, func(kind string) bool {
-		_, err := parseDERPublicKey(kind, der)
-		return err == nil
-	})
+	_, err = parseUnlabeledPublicKey(der)
+	return err == nil
 }
 
 // SecretTokenKey returns the key for tokens that are signed with a shared secret.
@@ -142,12 +141,24 @@ func (f *keyFile) recordParsedKey(n int, k TokenKey, err error) {
 	}
 }
 
-// ParseTokenKeys parses a key file: PEM, a JWK set, a single JWK, or a JSON object that maps key
-// ids to PEM. It skips unusable keys (RFC 7517, section 5) and returns warnings for them. A file
-// without a usable key is an error, whose text continues a sentence that starts with the file's
-// name.
+// ParseTokenKeys parses a key file: PEM, DER, a JWK set, a single JWK, or a JSON object that maps
+// key ids to PEM. It skips unusable keys (RFC 7517, section 5) and returns warnings for them. A
+// file without a usable key is an error, whose text continues a sentence that starts with the
+// file's name.
 func ParseTokenKeys(text []byte) (keys []TokenKey, warnings []string, err error) {
-	return new(keyFile).parse(text)
+	keys, warnings, err = new(keyFile).parse(text)
+
+	unnamed := 0
+	for _, k := range keys {
+		if k.ID == "" {
+			unnamed++
+		}
+	}
+	if unnamed > maxCandidateKeys {
+		return nil, nil, fmt.Errorf("has %d keys without a kid, but the limit is %d: remove old ones",
+			unnamed, maxCandidateKeys)
+	}
+	return keys, warnings, err
 }
 
 // ParsePublishedKeys is like ParseTokenKeys, for a document that an issuer serves. A well-formed
@@ -163,10 +174,13 @@ func ParsePublishedKeys(text []byte) (keys []TokenKey, warnings []string, err er
 }
 
 func (f *keyFile) parse(text []byte) (keys []TokenKey, warnings []string, err error) {
-	text = bytes.TrimSpace(text)
-	if bytes.HasPrefix(text, []byte("{")) {
-		err = f.parseJSON(text)
-	} else {
+	switch {
+	case pemfile.IsDER(text):
+		key, err := parseUnlabeledPublicKey(text)
+		f.recordParsedKey(1, TokenKey{Key: key}, err)
+	case bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")):
+		err = f.parseJSON(bytes.TrimSpace(text))
+	default:
 		err = f.parsePEM("", text)
 	}
 
@@ -182,27 +196,29 @@ func (f *keyFile) parse(text []byte) (keys []TokenKey, warnings []string, err er
 		return nil, nil, errors.New("has no usable key: " + strings.Join(f.skippedKeyWarnings, "; "))
 	case len(f.keys) == 0:
 		return nil, nil, errors.New("has no public key: add the issuer's signing keys, as PEM or as a JSON Web Key Set")
-	case len(f.keys) > maxTokenKeys:
-		return nil, nil, fmt.Errorf("has %d keys, but the limit is %d: remove old ones", len(f.keys), maxTokenKeys)
 	}
 	return f.keys, f.skippedKeyWarnings, nil
 }
 
 // parsePEM adds all PEM blocks of text under one key id.
 func (f *keyFile) parsePEM(id string, text []byte) error {
-	for n := 1; ; n++ {
-		var block *pem.Block
-		block, text = pem.Decode(text)
-		if block == nil {
-			if bytes.Contains(text, []byte("-----BEGIN ")) {
-				return errors.New("is truncated: rewrite the file")
-			}
-			return nil
-		}
-
+	blocks, err := pemfile.Blocks(text)
+	for i, block := range blocks {
 		key, err := parseDERPublicKey(block.Type, block.Bytes)
-		f.recordParsedKey(n, TokenKey{ID: id, Key: key}, err)
+		f.recordParsedKey(i+1, TokenKey{ID: id, Key: key}, err)
 	}
+	return err
+}
+
+// parseUnlabeledPublicKey parses a public key or a certificate in DER format.
+func parseUnlabeledPublicKey(der []byte) (any, error) {
+	for _, kind := range []string{"PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"} {
+		if key, err := parseDERPublicKey(kind, der); err == nil {
+			return key, nil
+		}
+	}
+	return nil, errors.New("it is DER, but neither a public key nor a certificate: " +
+		"extract the public key with openssl pkey -pubout")
 }
 
 // parseDERPublicKey parses the contents of a PEM block.

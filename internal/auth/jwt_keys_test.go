@@ -155,14 +155,14 @@ func TestUnusableKeys(t *testing.T) {
 
 func TestKeyFiles(t *testing.T) {
 	key := pemOf(t, joeKey.Public())
-	good := jwkOf(t, "k1", joeKey.Public())
 	for text, want := range map[string]string{
 		"": "has no public key", "hello": "has no public key", setOf(): "has no public key",
 		`{"error":"try later"}`: "has no public key",
 		`{`:                     "not valid JSON", `{"keys":1}`: "keys is not a list",
-		`{"jwks_uri":""}`: "download its jwks_uri",
-		key + key[:60]:    "is truncated",
-		setOf(strings.Repeat(good+",", maxTokenKeys) + good): "has 33 keys, but the limit is 32",
+		`{"jwks_uri":""}`:                       "download its jwks_uri",
+		key + key[:60]:                          "is truncated",
+		strings.Repeat(key, maxCandidateKeys+1): "has 33 keys without a kid, but the limit is 32",
+		key[:60] + "\n" + key:                   "PEM block 1 has no END line",
 	} {
 		if keys, _, err := ParseTokenKeys([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200s: %d keys, %v, want: %s", text, len(keys), err, want)
@@ -170,5 +170,39 @@ func TestKeyFiles(t *testing.T) {
 	}
 	if both := keysOf(t, "the old one\n"+key+"the new one\n"+pemOf(t, signers()["ES256"].Public())); len(both) != 2 {
 		t.Errorf("a file with two PEM blocks gave the keys %+v, want both", both)
+	}
+}
+
+func TestKeyFileForms(t *testing.T) {
+	text := pemOf(t, joeKey.Public())
+	block, _ := pem.Decode([]byte(text))
+	for form, saved := range map[string]string{
+		"DER":      string(block.Bytes),
+		"indented": "  " + strings.ReplaceAll(text, "\n", "\n  "),
+		"escaped":  strings.ReplaceAll(text, "\n", `\n`),
+	} {
+		if keys, _, err := ParseTokenKeys([]byte(saved)); len(keys) != 1 {
+			t.Errorf("%s: got %d keys and the error %v, want one key", form, len(keys), err)
+		}
+	}
+}
+
+func TestIssuerWithManyKeys(t *testing.T) {
+	var entries []string
+	for i := range 10 * maxCandidateKeys {
+		entries = append(entries, jwkOf(t, fmt.Sprint("k", i), joeKey.Public()))
+	}
+	keys, _, err := ParsePublishedKeys([]byte(setOf(entries...)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := newTokenFixture(t, defaultTokenRules(), keys...)
+
+	if o := d.show(t, tokenOf(t, "EdDSA", "k300", joeKey, claimsOfZoe(nil))); o.Principal == nil {
+		t.Errorf("a token with a kid was refused: %v", o.Cause)
+	}
+	if o := d.show(t, tokenOf(t, "EdDSA", "", joeKey, claimsOfZoe(nil))); !strings.Contains(fmt.Sprint(o.Cause),
+		"limit") {
+		t.Errorf("a token without a kid gave %v, want a refusal that names the limit", o.Cause)
 	}
 }

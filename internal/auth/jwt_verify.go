@@ -148,7 +148,7 @@ func candidateKeysFor(t *jwt.Token, keys []TokenKey) (any, error) {
 	id, _ := t.Header["kid"].(string)
 	var candidates jwt.VerificationKeySet
 	for _, k := range keys {
-		if !k.supportsAlgorithm(alg) || (id != "" && k.ID != "" && k.ID != id) {
+		if (id != "" && k.ID != "" && k.ID != id) || !k.supportsAlgorithm(alg) {
 			continue
 		}
 		if secret, ok := k.Key.(Secret); ok {
@@ -160,6 +160,10 @@ func candidateKeysFor(t *jwt.Token, keys []TokenKey) (any, error) {
 
 	if len(candidates.Keys) == 0 {
 		return nil, fmt.Errorf("no key matches the token's alg %s and kid %.100q", alg, id)
+	}
+	if len(candidates.Keys) > maxCandidateKeys {
+		return nil, fmt.Errorf("%d keys match the token's alg %s and kid %.100q, but the limit is %d: "+
+			"give each key and token a kid, or remove old keys", len(candidates.Keys), alg, id, maxCandidateKeys)
 	}
 	return candidates, nil
 }

@@ -45,7 +45,7 @@ type keySet struct {
 func parseKeySet(text []byte) (*keySet, error) {
 	decoded, err := textfile.Decode(text)
 	if err != nil {
-		return nil, errors.New("is not text")
+		return nil, errors.New("is not text in UTF-8")
 	}
 
 	keys, warnings, err := auth.ParsePublishedKeys(decoded)

@@ -1,6 +1,9 @@
-// Package textfile normalizes text files as editors and operating systems save them: with a
-// byte-order mark, in UTF-16 or UTF-32, or with Windows or classic Mac line endings. It returns
-// UTF-8 without a byte-order mark, with LF line endings.
+// Package textfile turns the bytes of users' files and input into text.
 //
-// It does not guess legacy code pages. Their bytes stay unchanged, and the caller validates them.
+// Text is UTF-8, or UTF-16 with a byte order mark. [ToUTF8] is the only function that converts it,
+// and it guesses no encoding. The bytes of a legacy code page stay unchanged, and the caller
+// validates them. [Decode] also normalizes the line endings of a file.
+//
+// [DecodeSecret] must return the same bytes for a file in every release, or an error. Other bytes
+// would split a cluster during an upgrade, and its nodes would refuse their stores.
 package textfile

@@ -9,7 +9,6 @@ import (
 
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/base/spelling"
-	"kleeblatt/internal/base/textfile"
 )
 
 // AdminToken is one access token for the admin port, from the setting admin_token or
@@ -32,12 +31,12 @@ const (
 // the file has one named token per line, or its whole content is a single token with full access.
 // Errors give a line number but never quote the line, which is secret.
 func ReadAdminTokens(file string) ([]AdminToken, error) {
-	fileContent, err := readFileWithLimit(file, maxAdminTokenFileBytes)
+	fileContent, err := readSecretFile(file, maxAdminTokenFileBytes)
 	if err != nil {
 		return nil, err
 	}
 
-	lines := strings.Split(string(textfile.DecodeSecret(fileContent)), "\n")
+	lines := strings.Split(string(fileContent), "\n")
 	if !slices.ContainsFunc(lines, looksLikeNamedToken) {
 		secret, err := readKeyOrTokenFile("token", file)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/base/pemfile"
 	"kleeblatt/internal/base/textfile"
 )
 
@@ -240,9 +241,11 @@ func ReadTokenKeys(path string) (keys []auth.TokenKey, warnings []string, err er
 		return nil, nil, err
 	}
 
-	text, err := textfile.Decode(b)
+	if !pemfile.IsDER(b) {
+		b, err = textfile.Decode(b)
+	}
 	if err == nil {
-		keys, warnings, err = auth.ParseTokenKeys(text)
+		keys, warnings, err = auth.ParseTokenKeys(b)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s %w", path, err)

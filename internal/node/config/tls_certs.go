@@ -15,8 +15,12 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/internal/base/pemfile"
 	"kleeblatt/internal/base/textfile"
 )
+
+// derSequenceTag is the first byte of a binary certificate, key or PKCS #12 file.
+const derSequenceTag = 0x30
 
 // pemFile holds the certificates and the key of a file. The file is either DER, or PEM blocks in
 // any order, possibly with other text around them.
@@ -25,7 +29,6 @@ type pemFile struct {
 	certs           []*x509.Certificate
 	key             crypto.Signer
 	hasEncryptedKey bool // the file has a password-protected key
-	isTruncated     bool // the file ends in the middle of a certificate or key
 }
 
 // readPEM reads the certificates and the first private key of a file.
@@ -39,27 +42,19 @@ func readPEM(path string) (f pemFile, err error) {
 		return f, fmt.Errorf("%s is empty", path)
 	}
 
+	var blocks []*pem.Block
 	text, err := textfile.Decode(b)
-	if err != nil || !bytes.Contains(text, []byte("-----BEGIN ")) {
+	if err == nil {
+		blocks, err = pemfile.Blocks(text)
+	}
+	switch {
+	case len(blocks) == 0 && (err == nil || b[0] == derSequenceTag):
 		return f, f.parseDER(b)
+	case err != nil:
+		return f, fmt.Errorf("%s %w", path, err)
 	}
 
-	// Pasted text is often indented, and text from an environment variable has \n in place of line
-	// ends.
-	lines := strings.Split(strings.ReplaceAll(string(text), `\n`, "\n"), "\n")
-	for i := range lines {
-		lines[i] = strings.TrimSpace(lines[i])
-	}
-	rest := []byte(strings.Join(lines, "\n"))
-
-	for {
-		var block *pem.Block
-		block, rest = pem.Decode(rest)
-		if block == nil {
-			f.isTruncated = bytes.Contains(rest, []byte("-----BEGIN "))
-			return f, nil
-		}
-
+	for _, block := range blocks {
 		switch {
 		case block.Type == "PKCS7":
 			return f, fmt.Errorf("%s contains PKCS #7 certificates, which are not supported. Convert it to PEM: "+
@@ -83,6 +78,7 @@ func readPEM(path string) (f pemFile, err error) {
 			}
 		}
 	}
+	return f, nil
 }
 
 // parseDER parses b as DER-encoded certificates or a DER-encoded key.
@@ -244,14 +240,28 @@ func (p *parser) checkValidityDates(option, path string, certs ...*x509.Certific
 // ReadSecret returns the content of a file, without trailing line breaks and without a byte order
 // mark or other encoding artifacts.
 func ReadSecret(path string) (string, error) {
-	b, err := readFileWithLimit(path, maxSecretBytes)
+	b, err := readSecretFile(path, maxSecretBytes)
 	if err != nil {
 		return "", err
 	}
 
-	v := strings.TrimRight(string(textfile.DecodeSecret(b)), "\r\n")
+	v := strings.TrimRight(string(b), "\r\n")
 	if v == "" {
 		return "", errors.New(path + " is empty")
 	}
 	return v, nil
+}
+
+// readSecretFile returns the text of a file with a secret, or its bytes if it is binary.
+func readSecretFile(path string, limit int64) ([]byte, error) {
+	b, err := readFileWithLimit(path, limit)
+	if err != nil {
+		return nil, err
+	}
+
+	secret, err := textfile.DecodeSecret(b)
+	if err != nil {
+		return nil, fmt.Errorf("%s %w", path, err)
+	}
+	return secret, nil
 }

@@ -68,9 +68,10 @@ func TestCertificateForms(t *testing.T) {
 		"with OpenSSL's notes": {
 			encode("TRUSTED CERTIFICATE", append(slices.Clone(leaf.Raw), 0x30, 0)), key, 1,
 		},
-		"both in one file":       {key + cert + other, key + cert, 2},
-		"the chain upside down":  {top + other + cert, key, 3},
-		"the chain in any order": {cert + top + other, key, 3},
+		"joined without line ends": {strings.TrimSpace(cert) + strings.TrimSpace(other) + top, key, 3},
+		"both in one file":         {key + cert + other, key + cert, 2},
+		"the chain upside down":    {top + other + cert, key, 3},
+		"the chain in any order":   {cert + top + other, key, 3},
 		"texts around": {
 			"subject=CN = node\nissuer=CN = between\n" + cert + "\nsubject=CN = between\n" + other,
 			"Bag Attributes\n    localKeyID: 01\n" + key, 2,
@@ -105,6 +106,9 @@ func TestCertificateForms(t *testing.T) {
 		{otherCert, key, "does not match any certificate"},
 		{cert, cert, "contains no private key"},
 		{"", key, "is empty"},
+		{cert + other[:100], key, "is truncated in PEM block 2"},
+		{cert + other[1:] + top, key, "PEM block 2 has no BEGIN line"},
+		{cert, wide(key)[2:], "iconv -f UTF-16LE"},
 		{"hello", key, "no certificate or key in PEM or DER"},
 		{
 			cert, encode("ENCRYPTED PRIVATE KEY", []byte("x")),

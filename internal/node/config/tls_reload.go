@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -19,17 +18,14 @@ func (c *Config) Renewed() (*Config, error) {
 	p.config.Warnings = nil
 
 	var errs error
-	renew := func(t **tls.Config, cas *[]*x509.Certificate, read func(), files ...string) {
+	renew := func(t **tls.Config, cas *[]*x509.Certificate, read func()) {
 		old := *t
 		oldCAs := *cas
 		*t = nil
 
-		err := checkPEMFilesComplete(files)
-		if err == nil {
-			read()
-			err = p.err()
-			p.problems = nil
-		}
+		read()
+		err := p.err()
+		p.problems = nil
 		if err != nil {
 			*t = old
 			*cas = oldCAs
@@ -37,27 +33,9 @@ func (c *Config) Renewed() (*Config, error) {
 		}
 	}
 
-	renew(&p.config.TLS, &p.config.ClientCACerts, p.loadClientTLS, c.Cert, c.Key, c.ClientCA)
-	renew(&p.config.LinkTLS, &p.config.LinkCACerts, p.loadLinkTLS, c.LinkCert, c.LinkKey, c.LinkCA)
+	renew(&p.config.TLS, &p.config.ClientCACerts, p.loadClientTLS)
+	renew(&p.config.LinkTLS, &p.config.LinkCACerts, p.loadLinkTLS)
 	return &p.config, errs
-}
-
-// checkPEMFilesComplete returns an error if a file is unreadable or ends in the middle of a
-// certificate or key. A truncated chain would lack its issuers.
-func checkPEMFilesComplete(files []string) error {
-	for _, path := range files {
-		if path == "" {
-			continue
-		}
-		f, err := readPEM(path)
-		if err != nil {
-			return err
-		}
-		if f.isTruncated {
-			return fmt.Errorf("%s is truncated: restore it", path)
-		}
-	}
-	return nil
 }
 
 // SameCertificates reports whether both configurations hold the same certificates, regardless of

@@ -3,7 +3,6 @@
 package plugin
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"github.com/goccy/go-yaml/parser"
 	"github.com/tetratelabs/wazero"
 
+	"kleeblatt/internal/base/textfile"
 	"kleeblatt/internal/router/hook"
 )
 
@@ -38,8 +38,12 @@ type Mismatch struct {
 // logs, with the line of the current message. It returns an error if the plugin cannot be loaded or
 // the file is invalid.
 func RunTestFile(name string, module, testFile []byte, log func(line int, text string)) (*TestReport, error) {
-	// Editors on Windows may add a byte order mark.
-	file, err := parser.ParseBytes(bytes.TrimPrefix(testFile, []byte("\ufeff")), 0)
+	text, err := textfile.Decode(testFile)
+	if err != nil {
+		return nil, fmt.Errorf("the file %w", err)
+	}
+
+	file, err := parser.ParseBytes(text, 0)
 	if err != nil {
 		return nil, yamlError(err)
 	}

@@ -267,6 +267,7 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 		large := fmt.Sprintf(`{"topic":%q,"args":[%q]}`, topic, strings.Repeat("x", 1<<20))
 		p.failed(http.StatusRequestEntityTooLarge, "wamp.error.payload_size_exceeded")(p.post(0, "/publish", large))
 		p.failed(http.StatusUnsupportedMediaType, badInput)(p.post(0, "/publish", `{}`, "Content-Type", "text/plain"))
+		p.failed(http.StatusUnsupportedMediaType, badInput)(p.post(0, "/publish", `{}`, "Content-Encoding", "gzip"))
 		p.failed(http.StatusUnsupportedMediaType,
 			badInput)(p.post(0, "/publish", `{}`, "Content-Type", "application/json; charset=latin1"))
 		p.failed(http.StatusNotFound, "wamp.error.invalid_uri")(p.post(0, "/", `{}`))

@@ -33,7 +33,7 @@ var mayImport = map[string][]string{
 	"transport/client/outbox": {
 		"internal/base/errno", "transport/client", "internal/client", "internal/wamp", "internal/base/boltfile",
 	},
-	"internal/auth": {"internal/wamp"},
+	"internal/auth": {"internal/wamp", "internal/base/pemfile"},
 	"internal/auth/issuers": {
 		"internal/ops/alarm", "internal/auth", "internal/node/config", "internal/store/datadir", "internal/auth/jwks",
 	},
@@ -46,6 +46,7 @@ var mayImport = map[string][]string{
 	"internal/base/machine":    nil,
 	"internal/base/mempipe":    nil,
 	"internal/base/pagedarray": nil,
+	"internal/base/pemfile":    nil,
 	"internal/base/portblock":  nil,
 	"internal/base/pace":       nil,
 	"internal/base/recent":     nil,
@@ -83,7 +84,7 @@ var mayImport = map[string][]string{
 	// swim: validates node names and seeds
 	"internal/node/config": {
 		"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/spelling", "internal/base/textfile",
-		"internal/store/datadir", "internal/auth/jwks", "gossip/swim",
+		"internal/store/datadir", "internal/auth/jwks", "gossip/swim", "internal/base/pemfile",
 	},
 	"internal/ops/admin": {
 		"internal/ops/alarm", "internal/base/logsample", "internal/ops/timeline", "internal/store/safety",
@@ -105,7 +106,7 @@ var mayImport = map[string][]string{
 		"internal/store/revocation", "internal/router/route", "internal/router/tables", "internal/router/traffic",
 		"internal/wamp", "internal/router/wire", "internal/router/worker",
 	},
-	"internal/router/plugin": {"internal/router/hook"},
+	"internal/router/plugin": {"internal/router/hook", "internal/base/textfile"},
 	"internal/router/route": {
 		"broker", "dealer", "internal/store/revocation", "internal/router/wire", "internal/wamp", "internal/wamp/codec",
 		"internal/auth", "internal/base/reserve",
@@ -194,12 +195,12 @@ var mayImport = map[string][]string{
 	"internal/wamp/codec": {"internal/wamp"},
 	"internal/web/backend": {
 		"internal/wamp", "internal/wamp/codec", "internal/base/reserve", "internal/router/route",
-		"internal/web/traceparent",
+		"internal/web/traceparent", "internal/base/textfile",
 	},
 	"internal/web/bridge": {
 		"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/client", "internal/client/resume",
 		"internal/base/reserve", "internal/web/cors", "internal/web/intake", "internal/web/pipe", "internal/web/pool",
-		"internal/web/traceparent", "internal/base/spelling", "internal/web/sse",
+		"internal/web/traceparent", "internal/base/spelling", "internal/web/sse", "internal/base/textfile",
 	},
 	"internal/web/traceparent": nil,
 	"internal/web/sse":         nil,
@@ -218,7 +219,7 @@ var mayImport = map[string][]string{
 		"internal/node", "internal/base/portblock", "internal/store/boltstore", "internal/store/durable",
 		"internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client",
 		"internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top",
-		"internal/client/bench", "internal/router/tail",
+		"internal/client/bench", "internal/router/tail", "internal/base/textfile",
 	},
 	"cmd/kleeblatt-chaos": {
 		"chaos", "cmd/release", "transport/js", "internal/testing/task", "internal/testing/testbed",
@@ -295,7 +296,7 @@ var testsMayImport = map[string][]string{
 	},
 	"internal/testing/reference": {"internal/node/config"},
 	"internal/client/bench":      {"internal/node", "internal/node/config"}, // real routers in process
-	"cmd/kleeblatt":              {"internal/testing/e2e", "golang.org/x/sys"},
+	"cmd/kleeblatt":              {"internal/testing/e2e"},
 	"internal/testing/e2e": {
 		"chaos/degrade", "cmd/release", "internal/testing/pgserver", "internal/ops/alarm", "internal/node",
 		"github.com/goccy/go-yaml",
@@ -375,9 +376,10 @@ var thirdParties = map[string][]string{
 	"golang.org/x/sys": {
 		"transport", "internal/store/boltstore", "internal/wamp/codec", "internal/store/datadir",
 		"internal/base/tcpdial", "internal/testing/netns", "chaos/netlab", "chaos/null", "chaos/compare/internal/app",
-		"chaos/compare/internal/floor",
+		"chaos/compare/internal/floor", "cmd/kleeblatt",
 	},
 	"golang.org/x/term": {"cmd/kleeblatt"},
+	"golang.org/x/text": {"internal/base/textfile"},
 }
 
 // testTools are modules that only tests may import, in any package.

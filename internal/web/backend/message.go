@@ -13,6 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"kleeblatt/internal/base/textfile"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -144,8 +145,13 @@ const responseFormAdvice = `; send {"args": [RESULT]} or {"error": URI}`
 // other keys, so that the response of an unrelated route or a proxy does not pass for an empty
 // result.
 func decodeResponse(body []byte) (response route.HTTPResponse, err error) {
+	body, err = textfile.ToUTF8(body)
+	if err != nil || !utf8.Valid(body) {
+		return response, errors.New("the response is not a JSON object in UTF-8" + responseFormAdvice)
+	}
+
 	var fields map[string]json.RawMessage
-	if !utf8.Valid(body) || json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &fields) != nil || fields == nil {
+	if json.Unmarshal(body, &fields) != nil || fields == nil {
 		return response, errors.New("the response is not a JSON object" + responseFormAdvice)
 	}
 

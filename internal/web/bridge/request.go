@@ -1,7 +1,6 @@
 package bridge
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"kleeblatt/internal/base/textfile"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -18,10 +18,6 @@ import (
 const maxReportedKeys = 16
 
 var errNotUTF8 = badRequest("the request body is not valid UTF-8; encode the JSON as UTF-8")
-
-// byteOrderMark is the UTF-8 byte order mark, which many Windows programs write at the start of a
-// file.
-var byteOrderMark = []byte("\ufeff")
 
 // requestParser converts the body of a POST request to WAMP messages.
 type requestParser struct {
@@ -45,7 +41,6 @@ type request struct {
 
 // parseOperation parses the body of a POST request. traceparent may be empty.
 func parseOperation(body []byte, path, traceparent string) (*operation, error) {
-	body = bytes.TrimPrefix(body, byteOrderMark)
 	p := requestParser{
 		reader:      jsonReader{unread: body},
 		msgType:     wamp.Call,
@@ -61,6 +56,14 @@ func parseOperation(body []byte, path, traceparent string) (*operation, error) {
 	if o, err := p.readBody(); !p.reader.hasFailed {
 		return o, err
 	}
+
+	// Decoding copies the body, so it waits for the failure that a byte order mark causes.
+	body, err := textfile.ToUTF8(body)
+	if err != nil {
+		return nil, errNotUTF8
+	}
+	p.reader = jsonReader{unread: body}
+	p.isBatch = path == publishPath && p.reader.peek() == '['
 
 	// Like the router, replace NaN only after a failure. encoding/json describes any remaining
 	// syntax error.

@@ -1,7 +1,6 @@
 package bridge
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/base/textfile"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -39,7 +39,7 @@ func FuzzRequest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !json.Valid(codec.ReplaceNaNWithNull(bytes.TrimPrefix(body, byteOrderMark))) {
+		if text, _ := textfile.ToUTF8(body); !json.Valid(codec.ReplaceNaNWithNull(text)) {
 			t.Error("malformed JSON was accepted")
 		}
 		for _, m := range o.messages {
@@ -107,8 +107,10 @@ func TestEmptyValues(t *testing.T) {
 // mark, and older PowerShell sends Latin-1. None of that may silently change the topic.
 func TestLenientBodyParsing(t *testing.T) {
 	for body, want := range map[string]string{
-		`{"topic":"a.b","args":[NaN,-Infinity,"NaN"],"kwargs":{"a":Infinity}}`: `[null,null,"NaN"],{"a":null}`,
-		"\ufeff" + `{"topic":"a.b","args":[1]}`:                                `[1]`,
+		`{"topic":"a.b","args":[NaN,-Infinity,"NaN"],"kwargs":{"a":Infinity}}`:                      `[null,null,"NaN"],{"a":null}`,
+		"\xff\xfe" + strings.Join(strings.Split(`{"topic":"a.b","args":[2]}`, ""), "\x00") + "\x00": `[2]`,
+
+		"\ufeff" + `{"topic":"a.b","args":[1]}`: `[1]`,
 	} {
 		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil ||
 			string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
@@ -116,7 +118,7 @@ func TestLenientBodyParsing(t *testing.T) {
 		}
 	}
 	for _, body := range []string{
-		"{\"topic\":\"a.gr\xfc\xdfe\"}", "{\"topic\":\"a.b\",\"args\":[\"gr\xfc\xdfe\"]}", "\xff\xfe{\x00}\x00",
+		"{\"topic\":\"a.gr\xfc\xdfe\"}", "{\"topic\":\"a.b\",\"args\":[\"gr\xfc\xdfe\"]}", "{\x00}\x00",
 	} {
 		if q, err := parseOperation([]byte(body), publishPath, ""); err == nil ||
 			!strings.Contains(err.Error(), "not valid UTF-8") {
