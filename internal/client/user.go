@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-
-	"kleeblatt/internal/client/resume"
 )
 
 // A token function can return the token of another user, for example after a new sign-in. The
@@ -59,11 +57,7 @@ func (c *Client) adoptUser(s *session) {
 // dropUserState fails the unconfirmed requests and the memberships with err. Confirmed
 // subscriptions and registrations stay, because the router authorizes them again. c.mu is held.
 func (c *Client) dropUserState(s *session, err error) {
-	for _, pub := range c.oncePublisher.Keys() {
-		pub.response.complete(nil, err)
-	}
-
-	c.oncePublisher = resume.Publisher[*oncePublication]{}
+	c.failOncePublications(err)
 	c.onceStreamName = NewSecret()
 	c.keptSubscriber.ForgetSessions()
 

@@ -40,7 +40,8 @@ type Options struct {
 	Notify func(Notice)
 	// OnNotRecorded is called when the node acknowledges an event that a history of its topic has
 	// not recorded. It runs in the publishing goroutine, before the publication returns without an
-	// error, so calls can be concurrent. By default, the client logs the event.
+	// error, or with NoWait in another goroutine. Calls can be concurrent. By default, the client
+	// logs the event.
 	OnNotRecorded func(NotRecorded)
 	// Connect, if set, opens the connection instead of dialing the URLs, for example to reach a
 	// node that is embedded in the same program.

@@ -59,10 +59,10 @@
 //   - Registrations are restored. The client takes them over from its previous session, and proves
 //     ownership with a random token. If another client holds a procedure, the client retries and
 //     reports [Refused] after about 2 s.
-//   - Events published in the meantime are lost, unless the subscription is kept.
+//   - Events published in the meantime are replayed, or reported as a gap.
 //   - A call in flight fails with [ErrMayHaveRun], or is retried if [CallOptions.Idempotent] is
 //     set.
-//   - A publication in flight may be lost, unless [PublishOptions.Once] is set.
+//   - A publication in flight is retried, without duplicates.
 //   - The testaments of the lost session are published and are not restored.
 //   - A request that made the router end the session fails, and is never sent again.
 //   - If the new session has another authid, the client reports [UserChanged]. Requests from before
@@ -80,9 +80,9 @@
 //
 // # Kept subscriptions
 //
-// With [SubscribeOptions.Keep], the cluster replays the events that the client missed. Each event
-// arrives at most once and in its publisher's order across all kept subscriptions, and every
-// missing event is covered by a [Gap]. See docs/build/recovery.md in the repository for the
+// Unless [SubscribeOptions.NoKeep] is set, the cluster replays the events that the client missed.
+// Each event arrives at most once and in its publisher's order across all kept subscriptions, and
+// every missing event is covered by a [Gap]. See docs/build/recovery.md in the repository for the
 // guarantee and its limits.
 //
 // A gap is delivered to [SubscribeOptions.OnGap] of each affected subscription. It is also
@@ -98,16 +98,19 @@
 // A router without the x_resume feature, such as kleeblatt 0.2, replays nothing. Every reconnect to
 // or from such a router causes a gap with the reason not_resumed.
 //
-// # Publishing with retries
+// # Publishing
 //
-// With [PublishOptions.Once], the client retries a publication across reconnects until a node
-// acknowledges it, and the cluster drops the duplicates:
+// [Client.Publish] returns when a node has accepted the event. The client retries it across
+// reconnects, and the cluster drops the duplicates. Each publication takes a round trip, so a fast
+// loop sets [PublishOptions.NoWait]:
 //
-//	err := c.Publish(ctx, "com.example.orders", &client.PublishOptions{Once: true}, order)
+//	for _, row := range rows {
+//		err := c.Publish(ctx, "com.example.rows", &client.PublishOptions{NoWait: true}, row)
+//		...
+//	}
 //
-// Publish then blocks until the acknowledgment arrives, so publish from several goroutines to have
-// more than one publication in flight. A router without x_resume cannot drop duplicates. With such
-// a router, a publication whose outcome is unknown fails with [ErrLost].
+// A router without x_resume cannot drop duplicates. With such a router, a publication whose outcome
+// is unknown fails with [ErrLost].
 //
 // # Streams and the outbox
 //
@@ -151,15 +154,13 @@
 //     [ErrMayHaveRun] until one does. If a handler was waiting for such a request, its next ones
 //     fail sooner while the queue stays full. If the node does not read either, the client
 //     reconnects.
-//   - While the node does not read, up to 16 MiB of publications are queued for hooks and for
-//     contexts that are already done. Further ones fail with [ErrNotSent], except that those with a
-//     canceled context wait.
-//   - While the client reconnects, up to 16 MiB of publications are queued for contexts that are
-//     done. Further ones fail with [ErrNotSent].
+//   - Up to 16 MiB of publications may be unacknowledged, of which each counts 64 bytes more than
+//     its size. Further ones fail with [ErrQueueFull].
+//   - With NoOnce, up to 16 MiB of publications are queued for hooks and for contexts that are
+//     done, while the client reconnects or the node does not read. Further ones fail with
+//     [ErrNotSent], except that those with a canceled context wait for a node that does not read.
 //   - During a drain, up to 16 MiB of events are queued while the old session delivers its last
 //     ones.
-//   - Up to 4,096 publications with Once, or 16 MiB, may be unacknowledged. Further ones fail with
-//     [ErrQueueFull].
 //   - The client handles up to 1,024 calls concurrently. Further callers receive
 //     wamp.error.unavailable. The runs of resumable procedures do not count towards this limit.
 //

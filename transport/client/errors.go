@@ -40,8 +40,8 @@ var (
 	// ErrInvalidRequest means that a request was not sent, because an argument or option is invalid
 	// or cannot be encoded.
 	ErrInvalidRequest = engine.ErrInvalidRequest
-	// ErrQueueFull means that too many publications with PublishOptions.Once are unacknowledged.
-	// The publication was not sent.
+	// ErrQueueFull means that 16 MiB of publications are unacknowledged. The publication was not
+	// sent.
 	ErrQueueFull = engine.ErrQueueFull
 )
 

@@ -9,13 +9,17 @@ import (
 
 // Limits of the queue of unacknowledged publications.
 const (
-	MaxUnacknowledged      = 4096
 	MaxUnacknowledgedBytes = 16 << 20
+	// overheadBytes is what a publication counts besides its own size.
+	overheadBytes = 64
+
+	// Above either of these, the queue is busy.
+	busyCount = 4096
+	busyBytes = 1 << 20
 )
 
-// ErrQueueFull is returned by [Publisher.Add] if the queue would exceed MaxUnacknowledged or
-// MaxUnacknowledgedBytes.
-var ErrQueueFull = errors.New("too many unacknowledged publications (the limit is 4,096 or 16 MiB): " +
+// ErrQueueFull is returned by [Publisher.Add] if the queue would exceed MaxUnacknowledgedBytes.
+var ErrQueueFull = errors.New("too many unacknowledged publications (the limit is 16 MiB): " +
 	"wait for earlier ones to be acknowledged")
 
 // Publisher is the queue of one client's x_once publications. K is the caller's key for a
@@ -56,13 +60,17 @@ type Publication[K comparable] struct {
 
 // Add appends a publication of this size under a key that is not in use.
 func (p *Publisher[K]) Add(key K, bytes int) error {
-	if len(p.queue) == MaxUnacknowledged || (len(p.queue) > 0 && p.queuedBytes+bytes > MaxUnacknowledgedBytes) {
+	bytes += overheadBytes
+	if len(p.queue) > 0 && p.queuedBytes+bytes > MaxUnacknowledgedBytes {
 		return ErrQueueFull
 	}
 	p.queue = append(p.queue, queuedPublication[K]{key: key, bytes: bytes})
 	p.queuedBytes += bytes
 	return nil
 }
+
+// IsBusy reports whether a publisher that does not wait for acknowledgements has to pause.
+func (p *Publisher[K]) IsBusy() bool { return len(p.queue) > busyCount || p.queuedBytes > busyBytes }
 
 // Remove abandons a publication, so that it is not sent again. It returns whether the key was in
 // the queue.

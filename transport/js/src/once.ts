@@ -16,12 +16,27 @@ import {
 } from "./protocol.ts";
 import type {Login} from "./queue.ts";
 
-const maxUnacknowledged = 4096;
+/** What a publication counts towards the limit besides its payload. */
+const overheadBytes = 64;
+/** Above this many unacknowledged publications or bytes, a publisher waits even with `acknowledge: false`. */
+const busyCount = 4096;
+const busyBytes = 1 << 20;
 
-interface Publication {
+/** Logs the failure of a publication that the application may not be waiting for. */
+export function logUnpublished(topic: unknown, error: unknown): void {
+  console.error("a publication to %s failed: %s", topic, messageOf(error));
+}
+
+interface Outgoing {
   topic: string;
   options: Dict;
   payload: Payload;
+  /** The option `once`. */
+  retries: boolean;
+}
+
+interface Publication extends Outgoing {
+  bytes: number;
   login: Login;
   /** Resolves with the publication id. */
   acknowledged: Deferred<number>;
@@ -35,7 +50,7 @@ interface Publication {
   resent?: boolean;
 }
 
-/** The `once` publications of a session. They are numbered, so the cluster can drop duplicates. */
+/** The publications that get an acknowledgement. Those with `once` are numbered, so the cluster can drop duplicates. */
 export class OnceStream {
   /**
    * Nothing follows the PUBLISH with the receipt until its response, so that it can be repeated if
@@ -49,6 +64,8 @@ export class OnceStream {
   /** In the order of publishing. */
   #unacknowledged = new Set<Publication>();
   #bytes = 0;
+  /** The latest publication, until it has ended. */
+  #latest?: Publication;
   /** The router's latest receipt. It orders the publications of a new session after those of earlier ones. */
   #receipt = "";
   /** The connection that has been given the receipt. */
@@ -62,25 +79,40 @@ export class OnceStream {
     return !this.#unacknowledged.size;
   }
 
-  publish(topic: string, options: Dict, payload: Payload, isReady: () => boolean): Promise<number> {
+  /** Returns a function that reports whether one of the publications so far has yet to be sent or repeated. */
+  watchBacklog(): () => boolean {
+    const latest = this.#latest!;
+    return () => this.#unacknowledged.has(latest) && (!latest.inFlight || !!latest.lost);
+  }
+
+  /** Resolves with the publication id, or without `waits` when a connection has taken the publication. */
+  async publish(outgoing: Outgoing, waits: boolean, isReady: () => boolean): Promise<number | undefined> {
     const {requests} = this.#host;
     const count = this.#unacknowledged.size;
-    const bytes = payloadBytes(payload);
-    if (count >= maxUnacknowledged || (count && this.#bytes + bytes > maxBufferedBytes)) {
+    const bytes = payloadBytes(outgoing.payload) + overheadBytes;
+    if (count && this.#bytes + bytes > maxBufferedBytes) {
       throw new WampError(
         unavailable,
         `${count} publications (${this.#bytes} bytes) are unacknowledged: await some of them first`,
       );
     }
 
-    const publication = {topic, options, payload, login: requests.login, acknowledged: deferred<number>()};
+    const acknowledged = deferred<number>();
+    const publication = {...outgoing, bytes, login: requests.login, acknowledged};
     this.#unacknowledged.add(publication);
     this.#bytes += bytes;
+    this.#latest = publication;
 
-    requests
-      .run((connection) => this.#send(connection, publication), {isReady})
+    const sent = requests
+      .run((connection) => void this.#send(connection, publication), {isReady, hasOwnLimit: true})
       .catch((e) => this.#fail(publication, e));
-    return publication.acknowledged.promise;
+    if (!waits) await sent;
+    // A failure to send, such as that of a closed session, also rejects without `waits`.
+    if (waits || !this.#unacknowledged.has(publication)) return acknowledged.promise;
+
+    const ended = acknowledged.promise.catch((e) => logUnpublished(outgoing.topic, e));
+    if (count >= busyCount || this.#bytes > busyBytes) await ended;
+    return undefined;
   }
 
   /** Repeats the publications whose responses were lost. */
@@ -118,8 +150,9 @@ export class OnceStream {
   #send(connection: Connection, publication: Publication): Promise<void> {
     const options: Dict = {...publication.options, acknowledge: true};
     // Other routers would pass these options on to subscribers.
-    const sendsReceipt = connection.resumable && !!this.#receipt && this.#connection !== connection;
-    if (connection.resumable) {
+    const isNumbered = connection.resumable && publication.retries;
+    const sendsReceipt = isNumbered && !!this.#receipt && this.#connection !== connection;
+    if (isNumbered) {
       publication.sequence ??= ++this.#lastSequence;
       options.x_once = [this.#name, publication.sequence];
       this.#connection = connection;
@@ -171,7 +204,8 @@ export class OnceStream {
   }
 
   #remove(publication: Publication): void {
-    if (this.#unacknowledged.delete(publication)) this.#bytes -= payloadBytes(publication.payload);
+    if (this.#unacknowledged.delete(publication)) this.#bytes -= publication.bytes;
+    if (this.#latest === publication) this.#latest = undefined;
   }
 
   #fail(publication: Publication, error: unknown): void {

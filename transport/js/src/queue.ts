@@ -17,6 +17,8 @@ export interface RunOptions {
   login?: Login;
   /** The size of the request's arguments. */
   bytes?: number;
+  /** The request does not count towards the queue's limit, because its sender has one. */
+  hasOwnLimit?: boolean;
 }
 
 /** Holds requests until the current connection is ready for them, and then sends them in their original order. */
@@ -26,17 +28,16 @@ export class RequestQueue {
   login: Login = {};
   /** Set when the session is closed. */
   error?: WampError;
-  /**
-   * The sizes of the requests. Each function sends its request if it can, and returns whether it
-   * has left the queue.
-   */
-  #waiting = new Map<() => boolean, number>();
+  /** Each function sends its request if it can, and returns whether it has left the queue. */
+  #waiting = new Set<() => boolean>();
+  /** The sizes of the requests that count towards the limits. */
+  #sizes = new Map<() => boolean, number>();
   #waitingBytes = 0;
 
   /** Runs an action as soon as a connection is ready for it: synchronously, if one is ready now. */
   run<T>(
     action: (connection: Connection) => T | Promise<T>,
-    {isReady, signal, bytes = 0, login = this.login}: RunOptions = {},
+    {isReady, signal, bytes = 0, hasOwnLimit, login = this.login}: RunOptions = {},
   ): Promise<T> {
     return new Promise((resolve, reject) => {
       const abort = () => {
@@ -59,7 +60,7 @@ export class RequestQueue {
       };
 
       if (attempt()) return;
-      checkRequestLimit(this.#waiting.size);
+      if (!hasOwnLimit) checkRequestLimit(this.#sizes.size);
       if (bytes && this.#waitingBytes && this.#waitingBytes + bytes > maxBufferedBytes) {
         throw new WampError(
           unavailable,
@@ -67,7 +68,8 @@ export class RequestQueue {
         );
       }
 
-      this.#waiting.set(attempt, bytes);
+      this.#waiting.add(attempt);
+      if (!hasOwnLimit) this.#sizes.set(attempt, bytes);
       this.#waitingBytes += bytes;
       signal?.addEventListener("abort", abort);
     });
@@ -89,14 +91,15 @@ export class RequestQueue {
    * stops early once `mayContinue` returns false.
    */
   flush(mayContinue = () => true): void {
-    for (const attempt of this.#waiting.keys()) {
+    for (const attempt of this.#waiting) {
       if (!mayContinue()) return;
       if (attempt()) this.#remove(attempt);
     }
   }
 
   #remove(attempt: () => boolean): void {
-    this.#waitingBytes -= this.#waiting.get(attempt) ?? 0;
+    this.#waitingBytes -= this.#sizes.get(attempt) ?? 0;
+    this.#sizes.delete(attempt);
     this.#waiting.delete(attempt);
   }
 

@@ -15,13 +15,13 @@ type options struct {
 }
 
 type knownOptions struct {
-	Acknowledge, Once, Retain bool
-	Volatile                  bool
-	ExcludeMe                 *bool    `json:"exclude_me"`
-	EligibleAuthID            []string `json:"eligible_authid"`
+	Acknowledge, Once *bool
+	Retain, Volatile  bool
+	ExcludeMe         *bool    `json:"exclude_me"`
+	EligibleAuthID    []string `json:"eligible_authid"`
 
 	Match       string
-	Keep        bool
+	Keep        *bool
 	Last        int
 	Newest      millis
 	GetRetained bool `json:"get_retained"`
@@ -67,19 +67,25 @@ var (
 	}
 )
 
+// isTrue and isFalse report whether an option is present, and has that value.
+func isTrue(option *bool) bool  { return option != nil && *option }
+func isFalse(option *bool) bool { return option != nil && !*option }
+
 func (s *session) publish(c *command) error {
 	o := &c.Options
 	options := &client.PublishOptions{
-		Once:      o.Once,
+		Once:      isTrue(o.Once),
+		NoOnce:    isFalse(o.Once),
+		NoWait:    isFalse(o.Acknowledge),
 		Volatile:  o.Volatile,
 		Retain:    o.Retain,
-		IncludeMe: o.ExcludeMe != nil && !*o.ExcludeMe,
+		IncludeMe: isFalse(o.ExcludeMe),
 		Custom:    &o.custom,
 	}
 	if o.EligibleAuthID != nil {
 		options.Eligible = &client.Receivers{AuthIDs: o.EligibleAuthID}
 	}
-	if o.Acknowledge {
+	if isTrue(o.Acknowledge) {
 		_, err := s.client.PublishAcknowledged(s.ctx, c.Topic, options, importPayload(c)...)
 		return err
 	}
@@ -89,7 +95,7 @@ func (s *session) publish(c *command) error {
 func (s *session) subscribe(ctx context.Context, c *command) (fields, error) {
 	o := &c.Options
 	options := &client.SubscribeOptions{
-		Match: matchPolicies[o.Match], Keep: o.Keep, Last: o.Last, Newest: o.Newest.duration(),
+		Match: matchPolicies[o.Match], NoKeep: isFalse(o.Keep), Last: o.Last, Newest: o.Newest.duration(),
 		GetRetained: o.GetRetained, Custom: &o.custom,
 		OnGap: client.GapFunc(func(g client.Gap) {
 			s.emitEvent(c.ID, "gap", fields{"reason": g.Reason, "complete": g.Complete})

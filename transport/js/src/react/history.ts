@@ -42,7 +42,7 @@ class Reading {
   async start(session: Session, onsubscribed: () => void): Promise<void> {
     const {props, view, signal} = this.#feed;
     const last = Math.max(props.last, Math.min(view.events.length, maxPastEvents));
-    this.subscription = await session.subscribe(props.topic, this.#add, {last, keep: true, ongap: this.#ongap, signal});
+    this.subscription = await session.subscribe(props.topic, this.#add, {last, ongap: this.#ongap, signal});
 
     onsubscribed();
     this.#isShown = true;

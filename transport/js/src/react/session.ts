@@ -62,13 +62,21 @@ export class SessionHandle implements Session {
   }
 
   call = async (...args: unknown[]) => this.#forward("call", args);
-  publish = async (...args: unknown[]) => this.#forward("publish", args);
   presence = async (...args: unknown[]) => this.#forward("presence", args);
   register = async (...args: unknown[]) => this.#forward("register", args);
   close = async () => this.#forward("close", []);
   subscribe = (...args: unknown[]) => this.#forward("subscribe", args);
   stream = (...args: unknown[]) => this.#forward("stream", args);
   attach = (...args: unknown[]) => this.#forward("attach", args);
+
+  /** Returns the session's own promise, because a new one would be an unhandled rejection if it is ignored. */
+  publish = (...args: unknown[]) => {
+    try {
+      return this.#forward("publish", args);
+    } catch (e) {
+      return Promise.reject(e);
+    }
+  };
 
   #forward(method: keyof Session, args: unknown[]): any {
     const session = this.#owner.session();

@@ -4,7 +4,8 @@ import {sync} from "kleeblatt/sync";
 import type * as api from "../../kleeblatt-react.js";
 import type {SyncOptions, SyncView} from "../../kleeblatt-sync.js";
 import type {Event, Gap, Member, SubscribeOptions} from "../../kleeblatt.js";
-import {callApplication} from "../async.ts";
+import {ignore} from "../async.ts";
+import type {Subscription} from "../subscription.ts";
 import {emptyViews, untilRefused} from "./follow.ts";
 import type {Source} from "./store.ts";
 
@@ -31,8 +32,8 @@ export const events: Source<
 
     onsubscribed();
     // The previous subscription has ended, so the router cannot replay the events since.
-    if (options.keep && feed.view.status === "stale") {
-      callApplication(ongap, {reason: "not_resumed", complete: false, topics: [topic], node: ""});
+    if ((options.keep ?? true) && feed.view.status === "stale") {
+      (subscription as Subscription).report({reason: "not_resumed", complete: false, topics: [topic], node: ""});
     }
     feed.update({status: "live"});
     return subscription.ended;
@@ -53,7 +54,13 @@ export const latest: Source<Stored<api.LatestView<any>>, {topic: string; options
     };
 
     show.shownEvent = feed.view.value === undefined ? undefined : lastValues.get(feed.store);
-    const subscription = await session.subscribe(topic, show, {...options, getRetained: true, signal: feed.signal});
+    // A gap needs no warning, because the client requests the value again.
+    const subscription = await session.subscribe(topic, show, {
+      ongap: ignore,
+      ...options,
+      getRetained: true,
+      signal: feed.signal,
+    });
     onsubscribed();
     // The value of a previous subscription stays stale until an event replaces or clears it.
     if (feed.view.value === undefined) feed.update({status: "live"});

@@ -91,7 +91,7 @@ export class Synced<State> implements api.Synced<State> {
   async #follow(signal: AbortSignal, refusals: Refusals): Promise<Error | undefined> {
     const onevent = (event: Event) => this.#step((machine, now) => machine.receive(now, event));
     const ongap = (gap: Gap) => this.#step((machine, now) => machine.gap(now, gap));
-    const subscription = await this.#session.subscribe(this.#topic, onevent, {keep: true, ongap, signal});
+    const subscription = await this.#session.subscribe(this.#topic, onevent, {ongap, signal});
     if (signal.aborted) return undefined;
     refusals.reset();
     this.#refusal = undefined;

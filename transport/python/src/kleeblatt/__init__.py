@@ -1,7 +1,7 @@
 """A WAMP client with automatic failover. The guide is docs/clients/python.md in the kleeblatt manual.
 
     async with kleeblatt.connect(["ws://127.0.0.1:8080/ws", "ws://127.0.0.1:8081/ws"]) as session:
-        await session.publish("com.example.greeting", "hello", once=True)
+        await session.publish("com.example.greeting", "hello")
 
 `kleeblatt.blocking` has a client for code without an event loop.
 """

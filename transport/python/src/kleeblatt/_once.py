@@ -1,4 +1,7 @@
-"""The `once` publications of a session. They are numbered, so the router and subscribers' nodes can drop repeats."""
+"""The publications that are retried, or whose acknowledgement no caller awaits.
+
+Those with `once` are numbered, so the router and subscribers' nodes can drop repeats.
+"""
 
 import asyncio
 import copy
@@ -11,11 +14,15 @@ from typing import Any
 from . import errors
 from ._connection import MAX_BUFFERED_BYTES, PUBLISH, Connection, Request
 from ._queue import Condition, RequestQueue
-from ._tasks import reject, resolve, wait_all, wait_any
+from ._tasks import logger, reject, resolve, wait_all, wait_any
 from ._values import Message
 from .errors import ConnectionLost, WampError
 
-MAX_UNACKNOWLEDGED = 4096
+# What a publication counts towards the limit besides its payload.
+OVERHEAD_BYTES = 64
+# Above this many unacknowledged publications or bytes, a publisher waits even with `acknowledge=False`.
+BUSY_COUNT = 4096
+BUSY_BYTES = 1 << 20
 
 
 @dataclass(eq=False, slots=True)
@@ -23,7 +30,12 @@ class Publication:
     topic: str
     options: dict[str, Any]
     body: bytes
-    outcome: "asyncio.Future[int]"
+    # The option `once`.
+    retries: bool
+    # The caller waits for this future. If that is canceled, or the caller has returned, a failure is logged.
+    outcome: "asyncio.Future[int | None]"
+    # The caller waits for the acknowledgement, and not only for the sending.
+    waits: bool
     # Its number in the stream, once it has been sent with x_once.
     number: int = 0
     # The latest attempt.
@@ -44,6 +56,8 @@ class OnceStream:
         # In the order of publishing.
         self._unacknowledged: dict[Publication, None] = {}
         self._bytes = 0
+        # The latest publication, until it has ended.
+        self.latest: Publication | None = None
         # The router's latest receipt. It orders the publications of a new session behind those of earlier ones.
         self._receipt = ""
         # The connection that has been given the receipt.
@@ -60,23 +74,42 @@ class OnceStream:
     def blocked(self) -> bool:
         return self._blocking is not None
 
-    async def publish(self, topic: str, options: dict[str, Any], body: bytes, is_ready: Condition) -> int:
-        """Returns the publication id. Cancellation ends only the wait, and not the attempts."""
+    def is_held(self, publication: Publication | None) -> bool:
+        """Reports whether a publication has yet to be sent or repeated."""
+        if publication is None or publication not in self._unacknowledged:
+            return False
+        return publication.request is None or publication.lost is not None
+
+    async def publish(
+        self, topic: str, options: dict[str, Any], body: bytes, is_ready: Condition, retries: bool, waits: bool
+    ) -> int | None:
+        """Returns the publication id, or without `waits` None when a connection has taken the publication.
+
+        Cancellation ends only the wait, and not the attempts.
+        """
         count = len(self._unacknowledged)
-        if count >= MAX_UNACKNOWLEDGED or (count and self._bytes + len(body) > MAX_BUFFERED_BYTES):
+        if count and self._bytes + len(body) > MAX_BUFFERED_BYTES:
             text = f"{count} publications ({self._bytes} bytes) are unacknowledged: await some of them first"
             raise errors._request_error(errors.UNAVAILABLE, text)
-        publication = Publication(topic, options, body, self._loop.create_future())
+
+        publication = Publication(topic, options, body, retries, self._loop.create_future(), waits)
         self._unacknowledged[publication] = None
-        self._bytes += len(body)
+        self._bytes += len(body) + OVERHEAD_BYTES
+        self.latest = publication
+
         send = functools.partial(self._send, publication)
-        self._requests.add(publication, is_ready, send, functools.partial(self._fail, publication))
-        return await publication.outcome
+        self._requests.add(publication, is_ready, send, functools.partial(self._fail, publication), has_own_limit=True)
+        publication_id = await publication.outcome
+
+        is_busy = count >= BUSY_COUNT or self._bytes > BUSY_BYTES
+        if is_busy and publication.request is not None:
+            await wait_any(publication.request.future)
+        return publication_id
 
     def _send(self, publication: Publication, connection: Connection) -> None:
         options = {**publication.options, "acknowledge": True}
         # Other routers would pass these options on to subscribers.
-        if connection.resumable:
+        if connection.resumable and publication.retries:
             if not publication.number:
                 self._last_number += 1
                 publication.number = self._last_number
@@ -93,6 +126,11 @@ class OnceStream:
         publication.lost = None
         publication.request = request
         connection.send_request(request)
+
+        if not publication.waits:
+            # The program may exit as soon as its caller returns.
+            connection.socket.flush()
+            resolve(publication.outcome)
 
     def _on_published(self, publication: Publication, message: Message) -> None:
         if publication in self._unacknowledged and len(message) > 3:
@@ -145,10 +183,14 @@ class OnceStream:
     def _forget(self, publication: Publication) -> None:
         if publication in self._unacknowledged:
             del self._unacknowledged[publication]
-            self._bytes -= len(publication.body)
+            self._bytes -= len(publication.body) + OVERHEAD_BYTES
             publication.request = None
+        if publication is self.latest:
+            self.latest = None
 
     def _fail(self, publication: Publication, error: WampError) -> None:
+        if publication.outcome.done() and publication in self._unacknowledged:
+            logger.error("a publication to %s failed: %s", publication.topic, error)
         self._forget(publication)
         reject(publication.outcome, error)
 

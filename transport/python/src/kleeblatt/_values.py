@@ -102,7 +102,7 @@ class Status:
     previous_url: str | None = None
     """Set only in the first status after a reconnect."""
     complete: bool | None = None
-    """False if subscriptions with `keep` may have missed events. None if there are none, or the resume is delayed."""
+    """False if kept subscriptions may have missed events. None if there are none, or the resume is delayed."""
     gaps: tuple[Gap, ...] = ()
     """The gaps since the previous "connected" status."""
     replayed: int = 0

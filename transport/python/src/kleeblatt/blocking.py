@@ -103,13 +103,13 @@ class _Methods(abc.ABC):
         /,
         *args: Any,
         kwargs: Mapping[str, Any] | None = None,
-        acknowledge: bool = False,
-        once: bool = False,
+        acknowledge: bool | None = None,
+        once: bool | None = None,
         volatile: bool = False,
         timeout: float | None = None,
         **options: Unpack[PublishOptions],
     ) -> int | None:
-        """Publishes an event, and returns the publication id if `acknowledge` or `once` is set."""
+        """Publishes an event, and returns the publication id when a node has accepted it. Raises a refusal."""
         return self._request(
             topic,
             timeout,
@@ -132,7 +132,7 @@ class _Methods(abc.ABC):
         /,
         *,
         match: Match = "exact",
-        keep: bool = False,
+        keep: bool = True,
         on_gap: Callable[[Gap], Any] | None = None,
         last: int = 0,
         newest: float | None = None,
