@@ -34,7 +34,7 @@ const onLost = (reason) => {
 if (library === "kleeblatt") {
   const {connect} = await import("./kleeblatt.mjs");
   const session = await connect(url, {realm, onstatus: (/** @type {any} */ {state, text}) => state === "lost" && onLost(text)});
-  await session.subscribe(topic, (/** @type {any} */ {args}) => onEvent(args));
+  await session.subscribe(topic, (/** @type {any} */ {args}) => onEvent(args), {keep: false});
 } else {
   const {default: autobahn} = await import("autobahn");
   const connection = new autobahn.Connection({url, realm, max_retries: 0});

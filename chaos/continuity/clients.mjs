@@ -36,7 +36,7 @@ const publish = (session, {client, rate, once}, topics, record) => {
     inFlight++;
     record("sent", {n});
     try {
-      await session.publish(topics[n % topics.length], [client, n], {discloseMe: true, ...(once ? {once} : {acknowledge})});
+      await session.publish(topics[n % topics.length], [client, n], {discloseMe: true, once: !!once, acknowledge});
       if (acknowledge) record("acked", {n});
     } catch (error) {
       record("failed", {n, text: String(error)});
@@ -67,7 +67,7 @@ const start = async (spec) => {
     const onevent = ({args: [publisher, n], details}) => record("event", {subscription, publisher, n, session: details.publisher});
     /** @param {{reason: string, node: string, complete: boolean}} gap */
     const ongap = ({reason, node, complete}) => record("gap", {subscription, reason, node, complete});
-    await session.subscribe(uri, onevent, {match, ...(spec.keep && {keep: true, ongap})});
+    await session.subscribe(uri, onevent, {match, keep: !!spec.keep, ongap});
   }
   record("ready");
   if (spec.topics) publish(session, spec, spec.topics, record);

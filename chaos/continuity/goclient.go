@@ -86,7 +86,7 @@ func (a *goApp) start(ctx context.Context) (*client.Client, error) {
 	}
 	a.record(record{Type: recordConnected, URL: c.URL(), Complete: true})
 	for i, p := range a.Patterns {
-		o := &client.SubscribeOptions{Match: matchPolicies[p.Match], Keep: a.Keep}
+		o := &client.SubscribeOptions{Match: matchPolicies[p.Match], NoKeep: !a.Keep}
 		if a.Keep {
 			o.OnGap = client.GapFunc(func(g client.Gap) {
 				a.record(record{Type: recordGap, Subscription: i, Reason: g.Reason, Node: g.Node, Complete: g.Complete})
@@ -146,7 +146,7 @@ func (a *goApp) event(subscription int, e *client.Event) {
 // publish has one acknowledged publication in flight at a time, because only that defines an order
 // in the Go API.
 func (a *goApp) publish(ctx context.Context, c *client.Client) {
-	o := &client.PublishOptions{Disclose: true, Once: a.Once}
+	o := &client.PublishOptions{Disclose: true, NoOnce: !a.Once, NoWait: true}
 	interval := time.Duration(float64(time.Second) / a.Rate)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()

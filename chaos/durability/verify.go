@@ -125,7 +125,8 @@ func (c cluster) read(ctx context.Context, node int, b *bank) (content, error) {
 func readRetained(ctx context.Context, session *client.Client, prefix string) (content, error) {
 	got, marker, done := content{}, fmt.Sprint(prefix, "end", session.Session()), make(chan error, 1)
 	var invalid error
-	_, err := session.Subscribe(ctx, prefix, &client.SubscribeOptions{Match: client.Prefix, GetRetained: true},
+	_, err := session.Subscribe(ctx, prefix,
+		&client.SubscribeOptions{Match: client.Prefix, GetRetained: true, NoKeep: true},
 		func(e *client.Event) {
 			var value int
 			var text string
@@ -140,7 +141,7 @@ func readRetained(ctx context.Context, session *client.Client, prefix string) (c
 			}
 		})
 	if err == nil {
-		err = session.Publish(ctx, marker, &client.PublishOptions{IncludeMe: true})
+		err = session.Publish(ctx, marker, &client.PublishOptions{IncludeMe: true, NoOnce: true, NoWait: true})
 	}
 	if err != nil {
 		return nil, err
@@ -154,7 +155,8 @@ func readRetained(ctx context.Context, session *client.Client, prefix string) (c
 }
 
 func readHistory(ctx context.Context, session *client.Client, topic string) (values []int, err error) {
-	if _, err := session.Subscribe(ctx, topic, nil, func(*client.Event) {}); err != nil {
+	if _, err := session.Subscribe(ctx, topic, &client.SubscribeOptions{NoKeep: true}, func(*client.Event) {}); err !=
+		nil {
 		return nil, err
 	}
 	var id uint64

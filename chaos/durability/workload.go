@@ -142,7 +142,7 @@ func (wl *workload) start(ctx context.Context, b *bank) (stop func() error, err 
 func (wl *workload) write(ctx context.Context, c *client.Client, w *writer, rnd *rand.Rand) (err error) {
 	value := int(wl.value.Add(1))
 	publish := func(r *record, retain bool) *record {
-		_, err = c.PublishAcknowledged(ctx, r.name, &client.PublishOptions{Retain: retain}, value, padding(value))
+		err = c.Publish(ctx, r.name, &client.PublishOptions{Retain: retain, NoOnce: true}, value, padding(value))
 		return r
 	}
 	var r *record

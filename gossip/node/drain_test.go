@@ -82,9 +82,10 @@ func TestDrainReportsFailedHandover(t *testing.T) {
 	clients := &site{t: t}
 	own := clients.mustDial(client.Options{Connect: n.Dial})
 
-	clients.mustDial(client.Options{Connect: peer.Dial}).Publish(contextOf(t), "app.freeze", nil)
+	noWait := &client.PublishOptions{NoWait: true}
+	clients.mustDial(client.Options{Connect: peer.Dial}).Publish(contextOf(t), "app.freeze", noWait)
 	<-frozen
-	own.Publish(contextOf(t), "app.room", nil, "the only copy")
+	own.Publish(contextOf(t), "app.room", noWait, "the only copy")
 	own.PublishAcknowledged(contextOf(t), "app.other", nil) // the node has then read the first event
 
 	if err := n.Drain(contextOf(t)); err == nil {

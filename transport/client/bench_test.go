@@ -45,7 +45,7 @@ func BenchmarkKeptEvents(b *testing.B) {
 			b.ResetTimer()
 			for sent := 0; sent < b.N; sent += subscribers * burst {
 				for range burst {
-					if err := publisher.Publish(b.Context(), "bench.events", nil, text); err != nil {
+					if err := publisher.Publish(b.Context(), "bench.events", &client.PublishOptions{NoWait: true, NoOnce: true}, text); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -89,7 +89,7 @@ func BenchmarkRequests(b *testing.B) {
 			})
 		}
 
-		measure("publish", func() error { return c.Publish(b.Context(), "bench.events", nil) })
+		measure("publish", func() error { return c.Publish(b.Context(), "bench.events", &client.PublishOptions{NoWait: true, NoOnce: true}) })
 		measure("call", func() error {
 			_, err := c.Call(b.Context(), "wamp.session.count", nil)
 			return err

@@ -158,7 +158,7 @@ func ExampleSubscribeOptions() {
 	defer c.Close()
 
 	sales := 0
-	_, err = c.Subscribe(ctx, "com.example.sale", &client.SubscribeOptions{Keep: true}, func(*client.Event) { sales++ })
+	_, err = c.Subscribe(ctx, "com.example.sale", nil, func(*client.Event) { sales++ })
 	fmt.Println(err)
 	// Output:
 	// <nil>

@@ -24,7 +24,7 @@ func TestGetRetained(t *testing.T) {
 		for _, asks := range []bool{true, false, true} {
 			got := make(chan string, 10)
 			handlers = append(handlers, got)
-			if _, err := c.Subscribe(patient(t), topic, &client.SubscribeOptions{Keep: keep, GetRetained: asks},
+			if _, err := c.Subscribe(patient(t), topic, &client.SubscribeOptions{NoKeep: !keep, GetRetained: asks},
 				func(e *client.Event) {
 					got <- fmt.Sprint(e.Values, " ", e.Retained)
 				}); err != nil {

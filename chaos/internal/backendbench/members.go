@@ -49,7 +49,8 @@ func (m *members) join(ctx context.Context, urls []string, i int) error {
 		},
 	})
 	for room := 0; room < m.roomsEach && err == nil; room++ {
-		_, err = c.Subscribe(ctx, roomTopic(i*m.roomsEach+room), nil, func(*client.Event) { m.events.Add(1) })
+		_, err = c.Subscribe(ctx, roomTopic(i*m.roomsEach+room), &client.SubscribeOptions{NoKeep: true},
+			func(*client.Event) { m.events.Add(1) })
 	}
 	return err
 }

@@ -62,7 +62,7 @@ func (r *regionRun) transfer(ctx context.Context, prefix string, keep bool) (tim
 	err = task.Each(transferTopics, func(i int) (err error) {
 		publishers[i], err = r.dial(ctx, 0)
 		if err == nil {
-			_, err = subscriber.Subscribe(ctx, fmt.Sprint(prefix, i), &client.SubscribeOptions{Keep: keep},
+			_, err = subscriber.Subscribe(ctx, fmt.Sprint(prefix, i), &client.SubscribeOptions{NoKeep: !keep},
 				func(*client.Event) { events.count() })
 		}
 		return err
@@ -75,8 +75,7 @@ func (r *regionRun) transfer(ctx context.Context, prefix string, keep bool) (tim
 	began := time.Now()
 	err = task.Each(transferEvents, func(i int) error {
 		topic := i % transferTopics
-		_, err := publishers[topic].PublishAcknowledged(ctx, fmt.Sprint(prefix, topic), nil, payload)
-		return err
+		return publishers[topic].Publish(ctx, fmt.Sprint(prefix, topic), &client.PublishOptions{NoOnce: true}, payload)
 	})
 	if err == nil {
 		err = events.wait(ctx)
@@ -107,7 +106,7 @@ func (r *regionRun) measureCatchUp(ctx context.Context, result *results.RegionsR
 	left := r.now()
 	err = task.Each(missed, func(i int) error {
 		r.sleepUntil(ctx, left+time.Duration(i)*pageEventInterval)
-		return backend.Publish(ctx, "prices", nil, i)
+		return backend.Publish(ctx, "prices", &client.PublishOptions{NoOnce: true, NoWait: true}, i)
 	})
 	if err != nil {
 		return err
@@ -185,7 +184,7 @@ func runBystander(ctx context.Context, url string) error {
 	var longest time.Duration
 	for task.Pause(running, 2*time.Millisecond) == nil {
 		began := time.Now()
-		if _, err := c.PublishAcknowledged(ctx, "unused", nil); err != nil {
+		if _, err := c.PublishAcknowledged(ctx, "unused", &client.PublishOptions{NoOnce: true}); err != nil {
 			return err
 		}
 		longest = max(longest, time.Since(began))

@@ -213,7 +213,8 @@ func (c *kleeblattConnection) readStored(ctx context.Context, _ int, to receiver
 	c.system.mu.Lock()
 	defer c.system.mu.Unlock()
 	for _, topic := range slices.SortedFunc(maps.Keys(c.system.topics), historyTopic.compare) {
-		if err := c.subscribeWith(ctx, topic.name(), client.SubscribeOptions{Last: historyEvents}, to); err != nil {
+		if err := c.subscribeWith(ctx, topic.name(), client.SubscribeOptions{Last: historyEvents, NoKeep: true},
+			to); err != nil {
 			return err
 		}
 	}
@@ -221,7 +222,7 @@ func (c *kleeblattConnection) readStored(ctx context.Context, _ int, to receiver
 }
 
 func (c *kleeblattConnection) get(ctx context.Context, to receiver) error {
-	if err := c.subscribeWith(ctx, keyTopic, client.SubscribeOptions{GetRetained: true}, to); err != nil {
+	if err := c.subscribeWith(ctx, keyTopic, client.SubscribeOptions{GetRetained: true, NoKeep: true}, to); err != nil {
 		return err
 	}
 	return c.awaitHandlers(ctx)
@@ -232,10 +233,13 @@ func (c *kleeblattConnection) get(ctx context.Context, to receiver) error {
 func (c *kleeblattConnection) awaitHandlers(ctx context.Context) error {
 	handled := make(chan struct{})
 	topic := fmt.Sprint("marker.", c.client.Session())
-	if _, err := c.client.Subscribe(ctx, topic, nil, func(*client.Event) { close(handled) }); err != nil {
+	if _, err := c.client.Subscribe(ctx, topic, &client.SubscribeOptions{NoKeep: true}, func(*client.Event) {
+		close(handled)
+	}); err != nil {
 		return err
 	}
-	if err := c.client.Publish(ctx, topic, &client.PublishOptions{IncludeMe: true}); err != nil {
+	if err := c.client.Publish(ctx, topic, &client.PublishOptions{IncludeMe: true, NoOnce: true, NoWait: true}); err !=
+		nil {
 		return err
 	}
 	select {

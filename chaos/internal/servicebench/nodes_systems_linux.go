@@ -84,7 +84,8 @@ type kleeblattClient struct{ *client.Client }
 func (c kleeblattClient) serveAndView(ctx context.Context) error {
 	respond := func(context.Context, *client.Invocation) (any, error) { return "done", nil }
 	_, registerErr := c.Register(ctx, sharedProcedure, &client.RegisterOptions{Invoke: client.RoundRobin}, respond)
-	_, err := c.Subscribe(ctx, "app.feed.", &client.SubscribeOptions{Match: client.Prefix}, func(*client.Event) {})
+	_, err := c.Subscribe(ctx, "app.feed.", &client.SubscribeOptions{Match: client.Prefix, NoKeep: true},
+		func(*client.Event) {})
 	return errors.Join(registerErr, err)
 }
 
@@ -93,8 +94,7 @@ func (c kleeblattClient) fillRooms(ctx context.Context) error {
 }
 
 func (c kleeblattClient) publish(ctx context.Context, topic, text string) error {
-	_, err := c.PublishAcknowledged(ctx, topic, nil, text)
-	return err
+	return c.Publish(ctx, topic, &client.PublishOptions{NoOnce: true}, text)
 }
 
 func (c kleeblattClient) call(ctx context.Context) error {

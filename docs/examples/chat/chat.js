@@ -54,14 +54,14 @@ async function follow(topic, panel) {
     await follow(topic, panel);
   }
 
-  const options = {last: 50, keep: true, ongap: reload};
+  const options = {last: 50, ongap: reload};
   const subscription = await session.subscribe(topic, showMessage, options);
   isLive = true;
 }
 
 /** @param {string} topic @param {string} text */
 function send(topic, text) {
-  return session.publish(topic, [text], {once: true, excludeMe: false});
+  return session.publish(topic, [text], {excludeMe: false});
 }
 
 /** @param {string} name */

@@ -14,7 +14,7 @@ async def configure(devices: list[str], interval: float, firmware: str) -> None:
     async with kleeblatt.connect(os.environ["FLEET_NODES"].split(), auth=auth) as session:
         for device in devices:
             config = {"interval": interval, "firmware": firmware}
-            await session.publish(f"fleet.config.{device}", config, retain=True, once=True)
+            await session.publish(f"fleet.config.{device}", config, retain=True)
 
 
 parser = argparse.ArgumentParser(description=__doc__)

@@ -73,7 +73,7 @@ func identify(r *http.Request) (node.Identity, error) {
 
 func (c chat) post(ctx context.Context, call *client.Invocation, m message) (message, error) {
 	m.Author = call.CallerAuthID
-	return m, c.backend.Publish(ctx, "chat.room", &client.PublishOptions{Once: true}, m)
+	return m, c.backend.Publish(ctx, "chat.room", nil, m)
 }
 
 func (c chat) logOut(w http.ResponseWriter, r *http.Request) {

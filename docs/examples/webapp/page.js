@@ -1,7 +1,7 @@
 import {connect} from "kleeblatt";
 
 const session = await connect("/live/ws", {background: true, onstatus: showStatus});
-session.subscribe("chat.room", showMessage, {last: 500, keep: true, ongap: showGap}).catch(report);
+session.subscribe("chat.room", showMessage, {last: 500, ongap: showGap}).catch(report);
 
 /** @param {import("kleeblatt").Status} status */
 function showStatus({state, error}) {

@@ -101,6 +101,5 @@ func roomOf(call *client.Invocation) string {
 
 // publish sends a committed change to the pages of a room, in the form that sync expects.
 func publish(ctx context.Context, c *client.Client, topic string, version int64, change any) error {
-	options := &client.PublishOptions{Once: true}
-	return c.Publish(ctx, topic, options, change, client.Keywords{"version": version})
+	return c.Publish(ctx, topic, nil, change, client.Keywords{"version": version})
 }

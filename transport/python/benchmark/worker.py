@@ -42,9 +42,14 @@ async def open_kleeblatt(url, name, events):
         return value
 
     session = await kleeblatt.connect(url)
-    await session.subscribe(f"events.{name}", events.add_async)
+    await session.subscribe(f"events.{name}", events.add_async, keep=False)
     await session.register(f"echo.{name}", echo)
-    return lambda uri: session.call(uri, PAYLOAD), lambda uri, wait: session.publish(uri, PAYLOAD, acknowledge=wait)
+
+    # The other libraries neither replay nor retry.
+    def publish(uri, wait):
+        return session.publish(uri, PAYLOAD, acknowledge=wait, once=False)
+
+    return lambda uri: session.call(uri, PAYLOAD), publish
 
 
 async def open_autobahn(url, name, events):

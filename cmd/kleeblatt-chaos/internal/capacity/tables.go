@@ -178,7 +178,8 @@ func (r *tablesRun) measureScenario(ctx context.Context, name string, scene func
 	respondedAt := began
 	for cpuBefore := cpuAtStart; ; {
 		sentAt := time.Now()
-		if _, err := r.latencyProbeClient.PublishAcknowledged(ctx, "app.probe", nil); err != nil {
+		if _, err := r.latencyProbeClient.PublishAcknowledged(ctx,
+			"app.probe", &client.PublishOptions{NoOnce: true}); err != nil {
 			return fmt.Errorf("%s: %w", name, cmp.Or(<-done, err))
 		}
 		longest = max(longest, time.Since(sentAt))

@@ -32,6 +32,9 @@ type command struct {
 
 func (c *command) option(name string) any { return dict(c.fields["options"])[name] }
 
+// isOnce reports whether a publication is retried, which is the default.
+func (c *command) isOnce() bool { return c.option("once") != false }
+
 func (c *command) topic() string { return text(c.fields["topic"]) }
 
 // isOpen reports whether the application still uses the object.
@@ -171,7 +174,7 @@ func (c *Checker) mayFail(cmd *command, uri string) bool {
 	case "wamp.error.canceled":
 		return cmd.endedAt != 0
 	case "kleeblatt.error.may_have_run":
-		return cmd.op == "publish" && cmd.option("once") != true
+		return cmd.op == "publish" && !cmd.isOnce()
 	case "wamp.error.no_such_procedure": // the callee is reconnecting
 		return cmd.op == "stream"
 	case "wamp.error.invalid_argument":

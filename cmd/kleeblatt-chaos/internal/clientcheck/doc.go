@@ -17,7 +17,7 @@
 //
 // # Rules
 //
-// The rules are those of docs/build/recovery.md. An ordinary handler is one without keep.
+// The rules are those of docs/build/recovery.md. An ordinary handler is one with keep: false.
 //
 // A handler gets no event twice or out of order, counting past and live events together. A client's
 // kept handlers share one order. Exceptions:

@@ -38,7 +38,7 @@ type delivery struct {
 	isPast, isRetained bool
 }
 
-func (h *handler) isKept() bool { return h.option("keep") == true }
+func (h *handler) isKept() bool { return h.option("keep") != false }
 
 func (h *handler) matches(topic string) bool {
 	switch h.option("match") {
@@ -199,7 +199,7 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 	if a.client != b.client || a.number >= b.number {
 		return false
 	}
-	return a.lastConnection == b.firstConnection || (h.isKept() && a.option("once") == true)
+	return a.lastConnection == b.firstConnection || (h.isKept() && a.isOnce())
 }
 
 // reorderings returns a line for each event that follows a later one of its publisher. Retained

@@ -41,7 +41,7 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 	case "out_of_order":
 		hasIncompletePast := c.sharesIncompletePast(h)
 		return slices.ContainsFunc(c.publications, func(p *publication) bool {
-			if p.option("once") != true || !h.matches(p.topic()) {
+			if !p.isOnce() || !h.matches(p.topic()) {
 				return false
 			}
 			if h.has(p) {

@@ -204,11 +204,9 @@ func (a *application) publishAny(p *publisher) {
 }
 
 func (a *application) publish(p *publisher, topic string) {
-	// A library with blocking calls has several publications in flight only if it does not wait for
-	// the acknowledgements. With once, it still has to retry each of them until it is acknowledged.
-	options := Fields{"once": p.usesOnce, "retain": topic == retainedTopic}
-	if !p.usesOnce || a.run.oneIn(4) {
-		options["acknowledge"] = true
+	options := Fields{"retain": topic == retainedTopic}
+	if !p.usesOnce {
+		options["once"] = false
 	}
 	command := Fields{"topic": topic, "args": []any{a.nextNumber()}, "options": options}
 	if topic == syncTopic {

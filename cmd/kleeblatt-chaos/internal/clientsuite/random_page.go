@@ -112,16 +112,19 @@ func (p *page) subscribe() {
 	}
 	topic := pick(r.random, a.rooms()...)
 	options := Fields{}
-	if a.uses(featureKeep) && (!a.uses(featureOrdinary) || r.oneIn(2)) {
-		options["keep"] = true
-	} else if r.oneIn(4) {
-		options["x_barrier"] = barrierMillis
+	isKept := a.uses(featureKeep) && (!a.uses(featureOrdinary) || r.oneIn(2))
+	if !isKept {
+		options["keep"] = false
+		if r.oneIn(4) {
+			options["x_barrier"] = barrierMillis
+		}
 	}
+
 	switch {
 	case a.uses(featureRetained) && r.oneIn(4):
 		topic = retainedTopic
 		options["get_retained"] = !r.oneIn(4)
-		if options["keep"] == nil { // without a barrier, it can miss a value that another node accepts at that moment
+		if !isKept { // without a barrier, it can miss a value that another node accepts at that moment
 			options["x_barrier"] = barrierMillis
 		}
 	case a.uses(featurePatterns) && r.oneIn(4):

@@ -35,7 +35,8 @@ func (ch chatContent) publishMessages(ctx context.Context, c cluster) error {
 	text := strings.Repeat("x", ch.messageBytes)
 	return task.Parallel(ch.roomCount, writersPerNode*len(clients), func(room int) error {
 		for n := range ch.messagesPerRoom {
-			if _, err := clients[room%len(clients)].PublishAcknowledged(ctx, roomTopic(room), nil, n, text); err !=
+			if _, err := clients[room%len(clients)].PublishAcknowledged(ctx, roomTopic(room),
+				&client.PublishOptions{NoOnce: true}, n, text); err !=
 				nil {
 				return err
 			}

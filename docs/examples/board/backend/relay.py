@@ -192,7 +192,7 @@ class Relay:
                     log.warning("%s has not rechecked %r; retrying", result["unconfirmed"], row.recheck)
                 return not result["unconfirmed"]
             args, kwargs = ([], {}) if empty or row.args is None else (row.args, {"version": row.version})
-            await self.session.publish(row.topic, *args, kwargs=kwargs, once=True, exclude_me=False, timeout=TIMEOUT)
+            await self.session.publish(row.topic, *args, kwargs=kwargs, exclude_me=False, timeout=TIMEOUT)
             return True
         except Exception as error:
             if not empty and (isinstance(error, TypeError | ValueError) or getattr(error, "uri", "") in UNSENDABLE):

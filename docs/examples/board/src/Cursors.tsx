@@ -26,7 +26,7 @@ export function Cursors({board, user, children}: {board: number; user: string; c
 
   function flush() {
     // A position is worthless after a reconnect, and after a sign-out.
-    session?.publish(topic, unsent.current, {volatile: true}).catch(() => {});
+    session?.publish(topic, unsent.current, {volatile: true});
     unsent.current = undefined;
   }
 

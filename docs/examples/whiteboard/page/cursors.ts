@@ -13,14 +13,14 @@ export async function shareCursors(session: Session, room: string, user: string)
   function moveCursor({topic, args: [x, y]}: Event) {
     view.moveCursor(topic.slice(prefix.length), Number(x), Number(y));
   }
-  await session.subscribe(prefix, moveCursor, {match: "prefix", newest: interval});
+  await session.subscribe(prefix, moveCursor, {match: "prefix", newest: interval, keep: false});
 
   let unsent: number[] | undefined;
   view.onPointer((position) => {
     unsent = position;
   });
   setInterval(() => {
-    if (unsent) session.publish(prefix + user, unsent, {volatile: true}).catch(console.warn);
+    if (unsent) session.publish(prefix + user, unsent, {volatile: true});
     unsent = undefined;
   }, interval);
 }

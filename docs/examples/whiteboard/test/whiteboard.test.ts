@@ -41,9 +41,9 @@ async function checkBadRequests(site: string, nodes: string[]) {
   const eve = await connect(nodes, {auth: {ticket: await response.text()}, wait: true});
   try {
     const refused = {uri: "wamp.error.not_authorized"};
-    await eve.publish("app.room.red.cursor.eve", [1, 1], {once: true});
-    await assert.rejects(eve.publish("app.room.red.cursor.ann", [1, 1], {once: true}), refused);
-    await assert.rejects(eve.publish("app.room.red.game", [{}], {once: true}), refused);
+    await eve.publish("app.room.red.cursor.eve", [1, 1]);
+    await assert.rejects(eve.publish("app.room.red.cursor.ann", [1, 1]), refused);
+    await assert.rejects(eve.publish("app.room.red.game", [{}]), refused);
     await assert.rejects(eve.call("app.room.blue.document.load", [], {idempotent: true}), refused);
 
     const append = () => eve.call("app.room.red.document.append", [new Uint8Array([255, 255])]);

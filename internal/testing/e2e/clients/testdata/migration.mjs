@@ -192,8 +192,8 @@ const tests = {
       const [ann, bob, senders] = [await login("ann"), await login("bob"), []];
       await bob.subscribe("app.room.red.live", ({details}) => senders.push(details.publisher_authid));
 
-      await ann.publish("app.room.green.live", ["typing"]);
-      await assert.rejects(ann.publish("app.room.green.live", ["typing"], {acknowledge: true}), denied);
+      await ann.publish("app.room.green.live", ["typing"], {volatile: true});
+      await assert.rejects(ann.publish("app.room.green.live", ["typing"]), denied);
       await ann.publish("app.room.red.live", ["typing"]);
       await expectEvents(senders, "ann");
     },
@@ -348,7 +348,7 @@ const tests = {
       await assert.rejects(sender.publish("app.room.red.live", [large], {acknowledge: true}), {
         uri: "wamp.error.payload_size_exceeded",
       });
-      await sender.publish("app.room.red.live", [large]);
+      await sender.publish("app.room.red.live", [large], {volatile: true});
       await sender.publish("app.room.red.live", ["small"]);
       await expectEvents(received, "small");
     },

@@ -6,15 +6,15 @@ import {sync} from "kleeblatt/sync";
 
 const session = await connect(process.argv[2]);
 const ongap = ({reason}) => console.log("gap", reason);
-await session.subscribe("app.room.red", ({args}) => console.log("room", ...args), {last: 50, keep: true, ongap});
-await session.subscribe("app.feed.", ({args}) => console.log("feed", ...args), {match: "prefix", keep: true});
+await session.subscribe("app.room.red", ({args}) => console.log("room", ...args), {last: 50, ongap});
+await session.subscribe("app.feed.", ({args}) => console.log("feed", ...args), {match: "prefix"});
 
 const load = async () => ({state: await session.call("app.version")});
 sync(session, "app.board", {load, refresh: 2000}).subscribe(({state}) => console.log("version", state));
 
 async function publish() {
   for (let n = 0; ; n++) {
-    await session.publish("app.room.red", ["js", n], {once: true, excludeMe: false});
+    await session.publish("app.room.red", ["js", n], {excludeMe: false});
     await sleep(20);
   }
 }

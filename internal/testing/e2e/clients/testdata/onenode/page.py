@@ -9,7 +9,7 @@ import kleeblatt
 
 async def publish(session: kleeblatt.Session) -> None:
     for n in itertools.count():
-        await session.publish("app.room.red", "python", n, once=True, exclude_me=False)
+        await session.publish("app.room.red", "python", n, exclude_me=False)
         await asyncio.sleep(0.02)
 
 
@@ -46,8 +46,8 @@ async def show_gap(gap: kleeblatt.Gap) -> None:
 
 async def main() -> None:
     async with kleeblatt.connect(sys.argv[1]) as session:
-        await session.subscribe("app.room.red", show_room, last=50, keep=True, on_gap=show_gap)
-        await session.subscribe("app.feed.", show_feed, match="prefix", keep=True)
+        await session.subscribe("app.room.red", show_room, last=50, on_gap=show_gap)
+        await session.subscribe("app.feed.", show_feed, match="prefix")
         await asyncio.gather(publish(session), call(session), read(session), follow(session))
 
 
