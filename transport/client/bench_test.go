@@ -20,6 +20,9 @@ func dialMsgPack(b *testing.B) *client.Client {
 	return c
 }
 
+// plain selects a publication without a response.
+var plain = &client.PublishOptions{NoWait: true, NoOnce: true}
+
 // BenchmarkKeptEvents measures the delivery and decoding of one event, including the work of the
 // node.
 func BenchmarkKeptEvents(b *testing.B) {
@@ -45,7 +48,7 @@ func BenchmarkKeptEvents(b *testing.B) {
 			b.ResetTimer()
 			for sent := 0; sent < b.N; sent += subscribers * burst {
 				for range burst {
-					if err := publisher.Publish(b.Context(), "bench.events", &client.PublishOptions{NoWait: true, NoOnce: true}, text); err != nil {
+					if err := publisher.Publish(b.Context(), "bench.events", plain, text); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -89,7 +92,7 @@ func BenchmarkRequests(b *testing.B) {
 			})
 		}
 
-		measure("publish", func() error { return c.Publish(b.Context(), "bench.events", &client.PublishOptions{NoWait: true, NoOnce: true}) })
+		measure("publish", func() error { return c.Publish(b.Context(), "bench.events", plain) })
 		measure("call", func() error {
 			_, err := c.Call(b.Context(), "wamp.session.count", nil)
 			return err

@@ -57,13 +57,16 @@ var callbackRequests = map[string]func(context.Context, *floodedClient) error{
 		return errorOf(f.c.Call(ctx, "app.rows", &client.CallOptions{Progress: func(client.Values) {}}))
 	},
 	"publish": func(ctx context.Context, f *floodedClient) error {
-		return f.c.Publish(ctx, "app.other", nil, floodPayload)
+		return f.c.Publish(ctx, "app.other", plain, floodPayload)
+	},
+	"publish without waiting": func(ctx context.Context, f *floodedClient) error {
+		return f.c.Publish(ctx, "app.other", &client.PublishOptions{NoWait: true}, floodPayload)
 	},
 	"publish acknowledged": func(ctx context.Context, f *floodedClient) error {
-		return errorOf(f.c.PublishAcknowledged(ctx, "app.other", nil))
+		return errorOf(f.c.PublishAcknowledged(ctx, "app.other", plain))
 	},
 	"publish once": func(ctx context.Context, f *floodedClient) error {
-		return f.c.Publish(ctx, "app.other", &client.PublishOptions{Once: true})
+		return f.c.Publish(ctx, "app.other", nil)
 	},
 	"subscribe": func(ctx context.Context, f *floodedClient) error {
 		s, err := f.c.Subscribe(ctx, "app.quiet", &client.SubscribeOptions{Keep: true}, func(*client.Event) {})
@@ -145,7 +148,7 @@ func (f *floodedClient) makeRequests(kind string) {
 func (f *floodedClient) flood() {
 	f.remaining.Add(floodMessages)
 	for range floodMessages - 1 {
-		f.peer.Publish(f.ctx, "app.flood", nil, floodPayload)
+		f.peer.Publish(f.ctx, "app.flood", plain, floodPayload)
 	}
 	f.peer.PublishAcknowledged(f.ctx, "app.flood", nil, floodPayload)
 }
@@ -212,7 +215,7 @@ func (f *floodedClient) connect(url string) {
 func (f *floodedClient) trigger(kind string) {
 	switch kind {
 	case "event", "notice":
-		f.peer.Publish(f.ctx, "app."+kind, nil)
+		f.peer.Publish(f.ctx, "app."+kind, plain)
 	case "presence":
 		f.peer.Presence(f.ctx, "app.room", nil, nil)
 	case "procedure":

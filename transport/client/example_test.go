@@ -140,8 +140,8 @@ func ExampleInvocation_Progress() {
 	// ["done"] <nil>
 }
 
-// This example keeps a subscription, so that missed events are replayed after a node fails or
-// restarts.
+// Missed events are replayed after a node fails or restarts. This example handles the case in which
+// that is not possible.
 func ExampleSubscribeOptions() {
 	ctx := context.Background()
 	c, err := client.Dial(ctx, urls, &client.Options{

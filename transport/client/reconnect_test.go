@@ -81,7 +81,7 @@ func TestRequestsAreNotSentAsAnotherUser(t *testing.T) {
 
 	var outcomes []chan error
 	for _, request := range []func(context.Context) error{
-		func(ctx context.Context) error { return c.Publish(ctx, "com.test.chat", nil, "from ann") },
+		func(ctx context.Context) error { return c.Publish(ctx, "com.test.chat", plain, "from ann") },
 		func(ctx context.Context) error {
 			return c.Publish(ctx, "com.test.chat", &client.PublishOptions{Once: true}, "from ann")
 		},
@@ -185,8 +185,8 @@ func TestEndingFreesTheHandler(t *testing.T) {
 	}
 
 	for name, begin := range map[string]func(*jobData) (end func(context.Context) error){
-		"subscription":      subscribeWith(nil),
-		"kept subscription": subscribeWith(&client.SubscribeOptions{Keep: true}),
+		"subscription":      subscribeWith(&client.SubscribeOptions{NoKeep: true}),
+		"kept subscription": subscribeWith(nil),
 		"registration": func(data *jobData) func(context.Context) error {
 			return must(c.Register(patient(t), "com.test.job", nil,
 				func(context.Context, *client.Invocation) (any, error) { return data[0], nil })).Unregister

@@ -48,12 +48,12 @@ func TestUnawaitedEventThatCannotBeRetainedIsLogged(t *testing.T) {
 	logged := captureLog(t)
 	c := dial(t, urls[0], nil)
 
-	for _, o := range []client.PublishOptions{{Retain: true}, {RetainFor: time.Hour, Volatile: true}} {
+	for _, o := range []client.PublishOptions{{Retain: true, NoWait: true}, {RetainFor: time.Hour, Volatile: true}} {
 		if err := c.Publish(patient(t), "com.test.large", &o, make([]byte, 30<<10)); err != nil {
 			t.Fatalf("publish with %+v: %v", o, err)
 		}
 
-		const want = `"com.test.large": wamp.error.payload_size_exceeded`
+		const want = `"com.test.large" failed: wamp.error.payload_size_exceeded`
 		if line := next(t, logged); !strings.Contains(line, want) {
 			t.Errorf("with %+v, the log has %q, want it to contain %q", o, line, want)
 		}

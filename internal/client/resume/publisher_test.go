@@ -109,14 +109,15 @@ func TestPlainRouterGetsNoRepeats(t *testing.T) {
 
 func TestQueueLimits(t *testing.T) {
 	var p Publisher[int]
-	for i := range MaxUnacknowledged {
+	for i := range 100_000 {
 		if err := p.Add(i, 1); err != nil {
-			t.Fatal(err)
+			t.Fatalf("add the small publication %d: %v", i, err)
 		}
 	}
-	if err := p.Add(-1, 1); !errors.Is(err, ErrQueueFull) {
-		t.Errorf("past the count: %v", err)
+	if !p.IsBusy() {
+		t.Error("a queue of 100,000 publications is not busy")
 	}
+
 	p.Remove(0)
 	if err := p.Add(-1, MaxUnacknowledgedBytes); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("past the size: %v", err)

@@ -68,13 +68,50 @@ test("a value that would lose its content fails its request", async (t) => {
   }
 });
 
+test("an ignored refusal is logged, and is no unhandled rejection", async (t) => {
+  const {mock} = t.mock.method(console, "error", () => {});
+  const session = await open(t);
+
+  session.publish("not a topic");
+  await assert.rejects(session.publish("not a topic", [], {acknowledge: true}), {uri: "wamp.error.invalid_uri"});
+
+  assert.equal(mock.callCount(), 1);
+  assert.match(mock.calls[0].arguments.join(), /not a topic.*invalid_uri/);
+});
+
+test("a burst of publications fails no request, and precedes the call after it", async (t) => {
+  const proxy = await Proxy.start(t);
+  proxy.down();
+  const [session, service, uri] = [await open(t, {url: proxy.url, background: true}), await open(t), uniqueUri()];
+  let events = 0;
+  await service.subscribe(uri, () => events++, {keep: false});
+  await service.register(uri, () => events);
+
+  // These are more than the requests that may wait or be in flight.
+  const published = Array.from({length: 17_000}, () => session.publish(uri));
+  const counted = session.call(uri);
+  proxy.up = true;
+
+  assert.equal(await counted, published.length);
+  await Promise.all(published);
+});
+
+test("a publication that does not wait still fails if it cannot be sent", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const session = await open(t);
+  const options = {acknowledge: false};
+
+  await assert.rejects(session.publish(uniqueUri(), [new Uint8Array(17 << 20)], options), {uri: "wamp.error.payload_size_exceeded"});
+  await session.close();
+  await assert.rejects(session.publish(uniqueUri(), [], options), {uri: "kleeblatt.error.closed"});
+});
+
 test("an unacknowledged event that cannot be retained is logged, also after a burst", async (t) => {
   const {mock} = t.mock.method(console, "error", () => {});
   const [session, topic] = [await open(t), uniqueUri()];
 
-  // These are more than the requests that may be in flight.
   await Promise.all(Array.from({length: 5000}, (_, i) => session.publish(topic, [i], {retain: true})));
-  for (const options of [{retain: true}, {retainFor: 60_000, volatile: true}]) await session.publish(topic, ["x".repeat(30_000)], options);
+  for (const options of [{retain: true, acknowledge: false}, {retainFor: 60_000, volatile: true}]) await session.publish(topic, ["x".repeat(30_000)], options);
 
   await until(() => mock.callCount() === 2);
   for (const call of mock.calls) assert.match(call.arguments.join(), new RegExp(`${topic}.*payload_size_exceeded`));
@@ -123,7 +160,7 @@ test("a request that makes the router abort fails, and is never sent again", asy
   }
   await until(() => events.length === mistakes.length);
 
-  const innocent = session.publish(topic, [], {x_note: tooLong}).then(() => session.publish(topic, [], {once: true}));
+  const innocent = session.publish(topic, [], {x_note: tooLong, volatile: true}).then(() => session.publish(topic, [], {once: true}));
   assert(await innocent, "an unacknowledged publication does not fail the next one");
 });
 
@@ -365,7 +402,7 @@ test("requests that wait for a connection are limited in bytes", async (t) => {
 
   const first = session.call(uniqueUri(), args, {signal: controller.signal});
   await assert.rejects(session.call(uniqueUri(), args), {uri: "wamp.error.unavailable"});
-  await assert.rejects(session.publish(uniqueUri(), args), {uri: "wamp.error.unavailable"});
+  await assert.rejects(session.publish(uniqueUri(), args, {once: false, acknowledge: false}), {uri: "wamp.error.unavailable"});
 
   controller.abort();
   await assert.rejects(first, {name: "AbortError"});

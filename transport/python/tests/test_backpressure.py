@@ -66,7 +66,7 @@ async def test_handler_that_stays_far_behind_ends_the_subscription(url, uri, mon
     async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as camera:
         frames = await session.subscribe(uri, lambda _: asyncio.sleep(0.3))
         for _ in range(ROWS):
-            await camera.publish(uri, ROW)
+            await camera.publish(uri, ROW, acknowledge=False)
 
         with pytest.raises(kleeblatt.WampError, match="too slow"):
             await frames.wait_ended()

@@ -57,7 +57,7 @@ async def offline_session(port):
 
 
 @pytest.mark.parametrize("seconds", [None, 60])
-@pytest.mark.parametrize("options", [{}, {"acknowledge": True}, {"once": True}])
+@pytest.mark.parametrize("options", [{}, {"acknowledge": False}, {"once": False}, {"once": False, "acknowledge": False}])
 async def test_canceled_publication_is_still_sent(url, port, uri, options, seconds):
     async with kleeblatt.connect(url) as subscriber, offline_session(port) as (session, go_online):
         events = aiter(await subscriber.subscribe(uri))
@@ -72,12 +72,42 @@ async def test_canceled_publication_is_still_sent(url, port, uri, options, secon
         assert (await anext(events)).args == ["canceled"]
 
 
+async def test_refusal_is_raised_or_logged(port, caplog):
+    async with offline_session(port) as (session, go_online):
+        with pytest.raises(kleeblatt.Timeout):
+            await session.publish("timed out", timeout=0.01)
+        go_online()
+        await session.publish("not awaited", acknowledge=False)
+        with pytest.raises(kleeblatt.WampError, match="invalid_uri"):
+            await session.publish("just awaited")
+
+    lines = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
+    assert [line.partition(": ")[0] for line in lines] == [
+        "a publication to timed out failed",
+        "a publication to not awaited failed",
+    ]
+
+
+async def test_burst_fails_no_request(url, port, uri, monkeypatch):
+    monkeypatch.setattr("kleeblatt._connection.MAX_REQUESTS", 100)
+    async with kleeblatt.connect(url) as reader, offline_session(port) as (session, go_online):
+        events = await reader.subscribe(uri)
+        published = [asyncio.create_task(session.publish(uri, n)) for n in range(500)]
+        called = asyncio.create_task(session.call("wamp.session.count"))
+        await asyncio.sleep(0)
+
+        go_online()
+        await called
+        await asyncio.gather(*published)
+        assert [(await anext(events)).args[0] for _ in published] == list(range(500))
+
+
 @pytest.mark.parametrize(
     ("options", "text", "first"),
     [
-        ({}, "was not sent", "later"),
-        ({"acknowledge": True}, "was not sent", "later"),
-        ({"once": True}, "may have been sent", "timed out"),
+        ({"once": False, "acknowledge": False}, "was not sent", "later"),
+        ({"once": False}, "was not sent", "later"),
+        ({}, "may have been sent", "timed out"),
     ],
 )
 async def test_timeout_withdraws_a_publication_unless_it_has_once(url, port, uri, options, text, first):

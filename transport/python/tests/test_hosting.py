@@ -199,7 +199,7 @@ def test_timeout_holds_while_the_loop_is_blocked(url, uri):
 
     with blocking.connect(url) as session:
         session.subscribe(uri, block)
-        session.publish(uri, "first", exclude_me=False)
+        session.publish(uri, "first", exclude_me=False, acknowledge=False)
         blocked.wait(30)
         blocked.clear()
 

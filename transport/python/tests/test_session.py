@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import datetime
 import enum
+import functools
 import gc
 import pickle
 import ssl
@@ -160,7 +161,7 @@ async def test_filter_that_the_router_would_ignore_is_refused(url, uri, options)
             await session.call("wamp.session.add_testament", uri, [], {}, kwargs={"publish_options": options})
 
 
-@pytest.mark.parametrize("options", [{"retain": True}, {"retain_for": 60, "volatile": True}])
+@pytest.mark.parametrize("options", [{"retain": True, "acknowledge": False}, {"retain_for": 60, "volatile": True}])
 async def test_unacknowledged_event_that_cannot_be_retained_is_logged(url, uri, caplog, options):
     async with kleeblatt.connect(url) as session:
         await session.publish(uri, "small", **options)
@@ -168,7 +169,7 @@ async def test_unacknowledged_event_that_cannot_be_retained_is_logged(url, uri, 
         await session.call("wamp.session.count")
 
     [line] = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
-    assert f"{uri}: wamp.error.payload_size_exceeded" in line
+    assert f"{uri} failed: wamp.error.payload_size_exceeded" in line
 
 
 async def test_leaving_the_loop_unsubscribes(url, uri):
@@ -442,7 +443,7 @@ async def test_payload_that_python_cannot_decode_does_not_end_the_session(url, u
         events = await session.subscribe(uri, keep=True, on_gap=gaps.append)
 
         for value in (invalid_timestamp, list_as_key):
-            sender._client.requests.connection.publish(uri, {}, b"\x92" + msgpack.packb(uri) + b"\x91" + value)
+            sender._client.requests.connection.publish({}, b"\x92" + msgpack.packb(uri) + b"\x91" + value)
 
         assert (await anext(events)).args == [{"[1]": 2}]
         assert [gap.reason for gap in gaps] == ["dropped"]
@@ -453,7 +454,7 @@ async def test_retained_event_that_python_cannot_decode_is_not_requested_forever
     gaps = []
     async with kleeblatt.connect(url) as sender, kleeblatt.connect(url) as session:
         invalid_timestamp = b"\x92" + msgpack.packb(uri) + b"\x91\xd4\xff\x00"
-        sender._client.requests.connection.publish(uri, {"retain": True}, invalid_timestamp)
+        sender._client.requests.connection.publish({"retain": True}, invalid_timestamp)
         await sender.publish(uri, acknowledge=True)
 
         events = await session.subscribe(uri, keep=True, get_retained=True, on_gap=gaps.append)
@@ -520,7 +521,7 @@ async def test_close_sends_the_backlog_of_a_slow_connection(url, port, uri):
         session = await kleeblatt.connect(f"ws://127.0.0.1:{proxy.sockets[0].getsockname()[1]}/ws")
 
         flowing.clear()
-        await session.publish(uri, bytes(500_000))
+        await session.publish(uri, bytes(500_000), acknowledge=False)
         closing = asyncio.create_task(session.close())
         closed_early, _ = await asyncio.wait([closing], timeout=1.5)
 
@@ -588,7 +589,7 @@ async def test_requests_that_wait_for_a_connection_are_limited_in_bytes(unreacha
         first = asyncio.ensure_future(session.call(uri, data))
         await asyncio.sleep(0)
 
-        for request in session.call, session.publish:
+        for request in session.call, functools.partial(session.publish, once=False):
             with pytest.raises(kleeblatt.WampError, match="wait for a connection"):
                 await request(uri, data)
 

@@ -60,7 +60,7 @@ test("a hook loads its state", async (t) => {
 
 test("the send buffer has a limit, although WebSocket does not report its size", async (t) => {
   const {session} = await launch(t, {options: {serializer: "json"}});
-  const publish = () => session.publish(uniqueUri(), ["x".repeat(1 << 20)]);
+  const publish = () => session.publish(uniqueUri(), ["x".repeat(1 << 20)], {once: false, acknowledge: false});
 
   const results = await Promise.allSettled(Array.from({length: 40}, publish));
   assert.match(`${results.find((result) => result.status === "rejected")?.reason}`, /the send buffer is full/);

@@ -80,7 +80,7 @@ await test("a silent node is left within 10 s, or within silenceTimeout", (c) =>
 
       c.nodes[0].intercept = () => true;
       // A publisher of small messages is no exception.
-      for (let i = 0; i < 200; i++) session.publish("com.any", ["x".repeat(500)]);
+      for (let i = 0; i < 200; i++) session.publish("com.any", ["x".repeat(500)], {volatile: true});
       const limit = silenceTimeout ?? 10_000;
       const elapsed = await timeUntilFailure(session.call("com.any"), intervals.at(-1));
 

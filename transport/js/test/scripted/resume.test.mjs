@@ -16,7 +16,7 @@ const published = (node) => heard(node, 16).map(([, , options, , [value]]) => [v
 
 await test("a client without kept subscriptions does not resume; the first kept one is pipelined", async (c) => {
   const {session} = await open(c);
-  await session.subscribe("com.plain", () => {});
+  await session.subscribe("com.plain", () => {}, {keep: false});
 
   c.cut(c.nodes[0]);
   await arrives(session, c.urls[1]);
@@ -187,7 +187,7 @@ await test("once publications are repeated in order, behind the receipt and ahea
   c.cut(c.nodes[0]);
   await until(() => session.status.state === "lost", "the loss");
   ids.push(publish(4));
-  session.publish("com.plain", [5]);
+  session.publish("com.plain", [5], {once: false, acknowledge: false});
 
   assert.deepEqual(await Promise.all(ids), c.log.slice(1, 4).map((e) => e.id));
   await until(() => c.log.length === 5, "the last publication");
@@ -233,8 +233,9 @@ await test("unacknowledged publications are bounded, and fail when the session i
   c.nodes[0].mute = true;
   const {session} = await open(c);
 
-  const outcomes = upTo(4096).map((i) => session.publish("com.a", [i], {once: true}).catch((e) => e.uri));
-  await assert.rejects(session.publish("com.a", [], {once: true}), {uri: "wamp.error.unavailable", message: /4096 publications.*await/});
+  const publish = () => session.publish("com.a", ["x".repeat(1_000_000)], {once: true});
+  const outcomes = upTo(16).map(() => publish().catch((e) => e.uri));
+  await assert.rejects(publish(), {uri: "wamp.error.unavailable", message: /16 publications.*await/});
 
   await session.close();
   assert.deepEqual([...new Set(await Promise.all(outcomes))], ["kleeblatt.error.may_have_run"]);
@@ -249,13 +250,16 @@ await test("in a drain nothing is published at the new node until the old one ha
   c.drain(c.nodes[0]);
   await until(() => flushes.length, "the flush");
 
-  const publications = [session.publish("com.a", [2]), session.publish("com.a", [3], {once: true})];
   await arrives(session, c.urls[1]);
-  await session.call("com.any");
+  const earlierCall = session.call("com.any");
+  const publications = [session.publish("com.a", [2], {once: false}), session.publish("com.a", [3])];
+  const laterCall = session.call("com.any").then(() => c.log.length);
+  await earlierCall;
   assert.equal(c.log.length, 1);
 
   flushes.pop()();
   await Promise.all(publications);
+  assert.equal(await laterCall, 3);
   assert.deepEqual(published(c.nodes[1]), [[2, undefined, undefined], [3, 2, "r1"]]);
 });
 

@@ -41,7 +41,7 @@ const tests = {
     const {session} = await open(c);
     const got = [];
     await session.subscribe("com.kept", ({args}) => got.push(args[0]), {keep: true});
-    await session.subscribe("com.plain", ({args}) => got.push(args[0]));
+    await session.subscribe("com.plain", ({args}) => got.push(args[0]), {keep: false});
 
     const publish = () => session.publish("com.plain", ["own"]);
     c.nodes[0].behind = 30;
@@ -100,22 +100,20 @@ const tests = {
     await assert.rejects(session.call("com.any"), {uri: "kleeblatt.error.closed"});
   },
 
-  async "a publication whose answer is lost says so, and the manual's recipe sends it again"(c) {
+  async "a publication whose answer is lost says so, or by default is sent again"(c) {
     const session = await connect(c.urls, {serializer: "json"});
     const sent = (i) => c.nodes[i].heard.filter(([type]) => type === 16).map((m) => m[4][0]);
     for (const n of c.nodes.slice(0, 2)) n.mute = true;
 
-    const lost = session.publish("com.once", [1], {acknowledge: true}).catch((e) => e);
+    const lost = session.publish("com.once", [1], {once: false}).catch((e) => e);
     await until(() => sent(0).length, "a publication");
     c.cut(c.nodes[0], true);
 
     assert.equal((await lost).uri, "kleeblatt.error.may_have_run");
-    assert.match((await lost).message, /com\.once may have been published.*once: true/);
+    assert.match((await lost).message, /com\.once may have been published/);
     assert.doesNotMatch((await lost).message, /idempotent/);
 
-    const manual = readFileSync(new URL("../../../../docs/clients/javascript.md", import.meta.url), "utf8");
-    const [, recipe] = manual.match(/### Publishing without loss.*?```js\n(.*?)```/s);
-    const done = until.constructor("session", "text", recipe)(session, "hello");
+    const done = session.publish("com.once", ["hello"]);
     await until(() => sent(1).length, "the first try");
     c.cut(c.nodes[1], true);
     await done;
@@ -181,7 +179,7 @@ const tests = {
     await session.publish("com.any", [], {...all("PublishOptions"), eligible: [], eligibleAuthid: [], eligibleAuthrole: []});
 
     // @ts-expect-error the declarations leave out the router's other options
-    await session.publish("com.any", [], {acknowledge: true, exclude_me: false, x_trace: 1, pptScheme: "x_own"});
+    await session.publish("com.any", [], {once: false, exclude_me: false, x_trace: 1, pptScheme: "x_own"});
     assert.deepEqual(c.nodes[0].heard.at(-1)[2], {acknowledge: true, exclude_me: false, x_trace: 1, ppt_scheme: "x_own"});
     await session.close();
   },
