@@ -206,7 +206,7 @@ func (b *benchmark) measureOutage(ctx context.Context, duration time.Duration) e
 		failed, held, time.Since(began).Seconds())
 	task.Pause(ctx, time.Second) // the last subscriptions have to reach the publisher's node
 	for room := range roomCount {
-		if _, err := c.PublishAcknowledged(ctx, roomTopic(room), nil); err != nil {
+		if _, err := c.PublishAcknowledged(ctx, roomTopic(room), &client.PublishOptions{NoOnce: true}); err != nil {
 			return err
 		}
 	}

@@ -238,7 +238,9 @@ func (s *chatSite) read(c *client.Client) (complete int) {
 	var messages [siteRooms][]int
 	var notices [siteRooms]bool
 	for room := range siteRooms {
-		options := &client.SubscribeOptions{Last: 50, OnGap: client.GapFunc(func(client.Gap) { notices[room] = true })}
+		options := &client.SubscribeOptions{Last: 50, NoKeep: true, OnGap: client.GapFunc(func(client.Gap) {
+			notices[room] = true
+		})}
 		defer subscribe(fmt.Sprint("room.", room), options, func(e *client.Event) {
 			n := -1
 			e.Decode(&n)
@@ -246,7 +248,9 @@ func (s *chatSite) read(c *client.Client) (complete int) {
 		}).Unsubscribe(ctx)
 	}
 	handled := make(chan string, 1) // handlers run in order, so this event follows the replayed ones
-	defer subscribe("marker", nil, func(*client.Event) { handled <- "" }).Unsubscribe(ctx)
+	defer subscribe("marker", &client.SubscribeOptions{NoKeep: true}, func(*client.Event) {
+		handled <- ""
+	}).Unsubscribe(ctx)
 	if err := c.Publish(ctx, "marker", &client.PublishOptions{
 		IncludeMe: true,
 		Eligible:  &client.Receivers{Sessions: []uint64{c.Session()}},

@@ -257,7 +257,7 @@ func readNumbers(ctx context.Context, c *client.Client, topic string) ([]int, []
 		notices []client.Gap
 	}
 	var received result
-	options := &client.SubscribeOptions{Last: 50, OnGap: client.GapFunc(func(g client.Gap) {
+	options := &client.SubscribeOptions{Last: 50, NoKeep: true, OnGap: client.GapFunc(func(g client.Gap) {
 		received.notices = append(received.notices, g)
 	})}
 	events, err := c.Subscribe(ctx, topic, options, func(e *client.Event) {
@@ -272,7 +272,9 @@ func readNumbers(ctx context.Context, c *client.Client, topic string) ([]int, []
 
 	handled := make(chan result, 1) // handlers run in order, so the marker follows the replayed events
 	markerTopic := fmt.Sprint("marker.", c.Session())
-	marker, err := c.Subscribe(ctx, markerTopic, nil, func(*client.Event) { handled <- received })
+	marker, err := c.Subscribe(ctx, markerTopic, &client.SubscribeOptions{NoKeep: true}, func(*client.Event) {
+		handled <- received
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -182,7 +182,8 @@ func startLoad(t *testing.T, nodes []*e2e.Node, topicOf func(n int) string) *zon
 			publishers.Go(func() {
 				for ctx.Err() == nil {
 					n := int(last.Add(1))
-					if _, err := session.PublishAcknowledged(ctx, topicOf(n), nil, n); err != nil {
+					if _, err := session.PublishAcknowledged(ctx, topicOf(n), &client.PublishOptions{NoOnce: true},
+						n); err != nil {
 						return
 					}
 					l.mu.Lock()

@@ -5,5 +5,5 @@ const {connect} = await import(module);
 const session = await connect(urls, {
   onstatus: ({complete, text}) => console.log(complete === false ? `events may be missing: ${text}` : text),
 });
-await session.subscribe(topic, ({args}) => console.log("order", args[0]));
+await session.subscribe(topic, ({args}) => console.log("order", args[0]), {keep: true});
 console.log("subscribed");

@@ -34,12 +34,12 @@ const roomsOf = (user) => rooms.get(user) ?? ["red", "blue", "logged"];
 const offline = [];
 const markOffline = (user) => offline.push(user);
 const {backend, live, tokenFor, auth} = await run(0, {roomsOf, markOffline}, "{backend, live, tokenFor, auth}");
-const publish = (topic, args, options) => backend.publish(topic, args, {once: true, ...options});
+const publish = (topic, args, options) => backend.publish(topic, args, options);
 
 const login = (user, options) => connect("", {auth: {ticket: () => tokenFor(user)}, ...options});
 
 /** Subscribes, and returns the list to which the first argument of each event is appended. */
-async function follow(session, topic, options = {keep: true}) {
+async function follow(session, topic, options = {}) {
   const received = [];
   await session.subscribe(topic, ({args}) => received.push(args[0]), options);
   return received;
@@ -146,7 +146,7 @@ const tests = {
     async "leave a room"() {
       const page = await login("lea");
       const before = [];
-      const subscription = await page.subscribe("app.room.red", ({args}) => before.push(args[0]), {keep: true});
+      const subscription = await page.subscribe("app.room.red", ({args}) => before.push(args[0]));
 
       await subscription.unsubscribe();
       await publish("app.room.red", ["away"]);
@@ -225,7 +225,7 @@ const tests = {
     async "emit to one socket"() {
       const line = await loginOverLine("ian");
       const {id} = line.session;
-      const [kept, plain] = [await follow(line.session, "app.user.ian"), await follow(line.session, "app.user.ian.x", {})];
+      const [kept, plain] = [await follow(line.session, "app.user.ian"), await follow(line.session, "app.user.ian.x", {keep: false})];
       const other = await follow(await login("ian"), "app.user.ian");
 
       await line.cut();
@@ -320,7 +320,7 @@ const tests = {
     async "`maxHttpBufferSize`"() {
       const line = await loginOverLine("bob");
       const sender = await connect("", {auth: {ticket: () => tokenFor("ann")}}, urls[0]);
-      await follow(line.session, "app.room.red.live", {});
+      await follow(line.session, "app.room.red.live", {keep: false});
 
       line.stall();
       for (let i = 0; i < 3; i++) await sender.publish("app.room.red.live", [large], {acknowledge: true});
@@ -343,7 +343,7 @@ const tests = {
 
     async "`maxHttpBufferSize`"() {
       const sender = await login("ann");
-      const received = await follow(await login("bob"), "app.room.red.live", {});
+      const received = await follow(await login("bob"), "app.room.red.live");
 
       await assert.rejects(sender.publish("app.room.red.live", [large], {acknowledge: true}), {
         uri: "wamp.error.payload_size_exceeded",
