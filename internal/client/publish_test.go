@@ -183,7 +183,7 @@ func TestEveryPublishOptionDiffersFromTheDefault(t *testing.T) {
 	for _, options := range []any{&o, &o.Eligible, &o.Exclude} {
 		for field, value := range reflect.ValueOf(options).Elem().Fields() {
 			switch field.Name {
-			case "Acknowledge", "Once", "RawOptions", "Eligible", "Exclude":
+			case "Acknowledge", "Once", "NoWait", "OnUnawaited", "RawOptions", "Eligible", "Exclude":
 				continue
 			}
 			switch value.Kind() {
@@ -193,8 +193,6 @@ func TestEveryPublishOptionDiffersFromTheDefault(t *testing.T) {
 				value.Set(reflect.MakeSlice(field.Type, 0, 0))
 			case reflect.Map:
 				value.Set(reflect.ValueOf(map[string]any{"x_a": 1}))
-			case reflect.Func:
-				value.Set(reflect.ValueOf(func(error) {}))
 			default:
 				value.SetInt(1)
 			}

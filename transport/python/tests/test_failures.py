@@ -57,7 +57,9 @@ async def offline_session(port):
 
 
 @pytest.mark.parametrize("seconds", [None, 60])
-@pytest.mark.parametrize("options", [{}, {"acknowledge": False}, {"once": False}, {"once": False, "acknowledge": False}])
+@pytest.mark.parametrize(
+    "options", [{}, {"acknowledge": False}, {"once": False}, {"once": False, "acknowledge": False}]
+)
 async def test_canceled_publication_is_still_sent(url, port, uri, options, seconds):
     async with kleeblatt.connect(url) as subscriber, offline_session(port) as (session, go_online):
         events = aiter(await subscriber.subscribe(uri))
