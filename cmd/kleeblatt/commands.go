@@ -5,7 +5,8 @@ package main
 func commands() []*command {
 	return []*command{
 		serveCommand, initCommand, checkCommand, importCommand, postgresSchemaCommand, userCommand, subCommand,
-		pubCommand, callCommand, registerCommand, benchCommand, pluginCommand, explainCommand, statusCommand,
+		pubCommand, callCommand, registerCommand, sidecarCommand, benchCommand, pluginCommand, explainCommand,
+		statusCommand,
 		topCommand, tailCommand, sessionsCommand, endSessionCommand, retainedCommand, historyCommand, backupCommand,
 		restoreCommand, reloadCommand, drainCommand, waitCommand, forgetCommand, demoCommand, testClusterCommand,
 		completionCommand, manCommand, versionCommand,

@@ -46,6 +46,11 @@ func (d *dialFlags) addFlags(fs *flag.FlagSet) {
 	fs.Var(&d.urls, "url", "`URL` of a node: ws, wss, rs (RawSocket), rss, quic or unix; repeat it to add failover "+
 		"nodes\n(default "+defaultURL+")")
 	fs.StringVar(&d.realm, "realm", client.DefaultRealm, "`REALM` to join")
+	d.addLoginFlags(fs)
+}
+
+// addLoginFlags adds the flags that select neither the nodes nor the realm.
+func (d *dialFlags) addLoginFlags(fs *flag.FlagSet) {
 	fs.StringVar(&d.authID, "authid", "", "`NAME` to authenticate as; requires a secret")
 	fs.StringVar(&d.authMethod, "authmethod", auth.MethodScramShort,
 		"authentication `METHOD`: ticket, wampcra, scram or cryptosign")
@@ -61,6 +66,10 @@ func (d *dialFlags) addFlags(fs *flag.FlagSet) {
 // connected.
 func (d *dialFlags) addLongRunningFlags(fs *flag.FlagSet) {
 	d.addFlags(fs)
+	d.addSilenceFlag(fs)
+}
+
+func (d *dialFlags) addSilenceFlag(fs *flag.FlagSet) {
 	fs.DurationVar(&d.silenceTimeout, "silence-timeout", client.DefaultSilenceTimeout,
 		"disconnect from a node that sends nothing for this `TIME`")
 }

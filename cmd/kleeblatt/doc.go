@@ -14,6 +14,7 @@
 //	man         print the manual page                 completion  print a shell completion script
 //	init        write a production set-up             testcluster run nodes for an application's tests
 //	wait        wait until it is safe to stop a node
+//	sidecar     keep the sessions of local programs open when a node is lost
 //
 // The tools only parse their arguments, call internal/client or the admin API, and print the
 // result. Standard output is for programs, such as events as one JSON value per line, and standard

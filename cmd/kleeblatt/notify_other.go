@@ -17,3 +17,5 @@ func newSystemdReporter(*node.Node, time.Duration) *systemdReporter { return &sy
 func (*systemdReporter) start(context.Context) (flush func()) { return func() {} }
 
 func (*systemdReporter) reportReload() (done func()) { return func() {} }
+
+func notifySystemd(...string) {}

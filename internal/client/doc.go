@@ -75,6 +75,8 @@
 // A [BareSession] is a lower-level API for tools that measure or load a router. The caller reads,
 // buffers and flushes messages.
 //
+// A [Relay] forwards the parsed messages of another WAMP client, for package sidecar (relay.go).
+//
 // Over QUIC the sessions of one Client or BareSessionOpener share connections: each session is a
 // stream (quic.go).
 //

@@ -31,6 +31,7 @@ type Invocation struct {
 	session       *session
 	requestID     uint64
 	wantsProgress bool
+	interruptMode wamp.CancelMode // the mode of the latest INTERRUPT; used only by the session's reader goroutine
 	ctx           context.Context
 	cancel        context.CancelCauseFunc
 }
@@ -51,6 +52,11 @@ func (s *session) onInvocation(m *codec.Message) {
 	}
 	if handlers == nil {
 		s.failInvocation(m.Request, wamp.ErrNoSuchRegistration, Payload{})
+		return
+	}
+
+	if callee := reg.options.relayedTo; callee != nil {
+		s.relayInvocation(callee, m)
 		return
 	}
 
@@ -141,6 +147,7 @@ func (s *session) onInterrupt(m *codec.Message) {
 	inv := s.invocations[m.Request]
 	s.mu.Unlock()
 	if inv != nil {
+		inv.interruptMode, _ = wamp.ParseCancelMode(m.Options.Mode)
 		inv.cancel(&Error{Type: wamp.Invocation, URI: wamp.ErrCanceled})
 	}
 }

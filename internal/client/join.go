@@ -66,6 +66,10 @@ func (s *session) join() error {
 		details.AuthExtra = authExtraFields(&hello)
 	}
 
+	if cfg.relay != nil {
+		details = cfg.relay.hello(details, s.credentials)
+	}
+
 	if err := s.messageConn.write(codec.AppendHello(nil, s.serializer, cfg.Realm, &details)); err != nil {
 		return err
 	}
@@ -100,6 +104,9 @@ func (s *session) join() error {
 // WELCOME must contain, or "" if the authentication method has none.
 func (s *session) respondToChallenge(hello *auth.Extra, m *codec.Message) (verifier string, err error) {
 	p := s.credentials
+	if relay := s.client.cfg.relay; relay != nil && p == nil && string(m.URI) == auth.MethodTicket {
+		p = relay.ticketCredentials()
+	}
 	if p == nil || string(m.URI) != p.Method {
 		s.messageConn.write(codec.AppendAbort(nil, s.serializer, wamp.ErrNoMatchingAuthMethod,
 			"this client has no credentials"))
@@ -130,6 +137,10 @@ func (s *session) respondToChallenge(hello *auth.Extra, m *codec.Message) (verif
 
 func (s *session) onWelcome(m *codec.Message, verifier string) error {
 	s.id = m.Request
+	if relay := s.client.cfg.relay; relay != nil {
+		relay.OnWelcome(m)
+	}
+
 	var w codec.WelcomeDetails
 	err := s.parser.ParseWelcomeDetails(s.serializer, m.Dict, &w)
 

@@ -216,6 +216,8 @@ type response struct {
 	done chan struct{} // receives one value when id and err are set
 	id   uint64        // the id of the publication, subscription or registration
 	err  error
+	// onDone, if set, receives the outcome in place of a waiting goroutine. It must not block.
+	onDone func(id uint64, err error)
 }
 
 func newResponse() *response { return &response{done: make(chan struct{}, 1)} }
@@ -225,7 +227,12 @@ func (r *response) complete(m *codec.Message, err error) (final bool) {
 	if err == nil {
 		r.id = m.ID
 	}
-	r.done <- struct{}{}
+
+	if r.onDone != nil {
+		r.onDone(r.id, err)
+	} else {
+		r.done <- struct{}{}
+	}
 	return true
 }
 

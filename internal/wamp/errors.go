@@ -226,6 +226,12 @@ const (
 	// Remedy: Reconnect to another node.
 	CloseSystemShutdown = "wamp.close.system_shutdown"
 
+	// CloseEventsLost means that events for the session's subscriptions may have been lost. The
+	// [sidecar](../clients/sidecar.md) closes sessions for this.
+	//
+	// Remedy: Reconnect, and load the application's state again.
+	CloseEventsLost = "kleeblatt.close.events_lost"
+
 	// CloseDisksUnavailable means that a publication to a history with `disks` has waited 5 s for
 	// its acknowledgement. It may still be stored. Only clients that subscribe to
 	// `kleeblatt.node.on_drain`, as kleeblatt's own do, are disconnected for this.

@@ -61,6 +61,10 @@ var mayImport = map[string][]string{
 	},
 	"internal/client/bench":  {"internal/client", "internal/wamp/codec", "internal/wamp"},
 	"internal/client/resume": {"internal/wamp", "internal/wamp/codec"},
+	"internal/client/sidecar": {
+		"internal/client", "internal/wamp", "internal/wamp/codec", "internal/auth", "transport", "internal/web/cors",
+		"internal/base/logsample",
+	},
 	"internal/cluster": {
 		"internal/auth", "broker", "internal/store/placement", "crdt", "gossip", "transport", "internal/store/durable",
 		"internal/store/eventstore", "internal/store/handover", "internal/store/history", "internal/store/pertopic",
@@ -219,7 +223,7 @@ var mayImport = map[string][]string{
 		"internal/node", "internal/base/portblock", "internal/store/boltstore", "internal/store/durable",
 		"internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client",
 		"internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top",
-		"internal/client/bench", "internal/router/tail", "internal/base/textfile",
+		"internal/client/bench", "internal/client/sidecar", "internal/router/tail", "internal/base/textfile",
 	},
 	"cmd/kleeblatt-chaos": {
 		"chaos", "cmd/release", "transport/js", "internal/testing/task", "internal/testing/testbed",
@@ -260,7 +264,7 @@ var mayImport = map[string][]string{
 // part of it.
 var separatePackages = []string{
 	"internal/auth/issuers", "internal/auth/jwks", "internal/client/bench", "internal/client/resume",
-	"internal/cluster/mesh",
+	"internal/client/sidecar", "internal/cluster/mesh",
 	"internal/node/config", "internal/wamp/codec",
 }
 

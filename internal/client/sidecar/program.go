@@ -1,0 +1,302 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// maxOutstandingRequests limits the requests whose final response has not been passed to the
+// connection. It exceeds a node's limit of calls, so that a program can always respond to its own
+// calls.
+const maxOutstandingRequests = 1 << 15
+
+// program is one connection and its session.
+type program struct {
+	sidecar    *Sidecar
+	conn       *connection
+	serializer wamp.Serializer
+
+	// The following fields are set during the login.
+	relay     *client.Relay
+	realm     string
+	roles     wamp.Roles
+	sessionID uint64 // the id in the program's WELCOME
+
+	// Only the goroutine of run uses the following fields. During the login, it lends them to
+	// loginState.ticket.
+	parser      codec.Parser
+	batch       messages // the input that was taken last
+	unprocessed messages // the end of batch
+
+	// Only the client's dispatcher uses the following fields.
+	encodedEvent []byte
+	outageTimer  *time.Timer // nil while there is a session
+
+	outstanding chan struct{} // a semaphore with one token for each outstanding request
+
+	isWelcomed          atomic.Bool
+	takesGoodbyeAsFinal atomic.Bool
+	hasEnded            atomic.Bool
+	lastDialErr         atomic.Pointer[error] // the latest failure of the current outage
+
+	mu               sync.Mutex // the client may hold its own locks while this one is locked
+	subscriptions    map[uint64]*subscription
+	registrations    map[uint64]*registration
+	calls            map[uint64]*client.RelayedCall // by the program's request id
+	invocations      map[uint64]*client.Invocation  // by the request id that the program knows
+	invocationIDs    map[*client.Invocation]uint64  // the inverse of invocations
+	lastInvocationID uint64
+}
+
+func newProgram(s *Sidecar, c *connection) *program {
+	return &program{
+		sidecar:       s,
+		conn:          c,
+		serializer:    c.serializer,
+		outstanding:   make(chan struct{}, maxOutstandingRequests),
+		subscriptions: map[uint64]*subscription{},
+		registrations: map[uint64]*registration{},
+		calls:         map[uint64]*client.RelayedCall{},
+		invocations:   map[uint64]*client.Invocation{},
+		invocationIDs: map[*client.Invocation]uint64{},
+	}
+}
+
+// run serves the program until its session has ended on both sides.
+func (p *program) run() {
+	defer context.AfterFunc(p.sidecar.closing, func() { p.end(endShutdown) })()
+
+	if !p.logIn() {
+		return
+	}
+	defer p.relay.Close()
+
+	finished := make(chan struct{})
+	defer close(finished)
+	go p.superviseRelay(finished)
+
+	saidGoodbye := p.forwardRequests()
+	if p.conn.hasStalled.Load() {
+		p.log(slog.LevelWarn, "disconnected a program that has stopped reading its messages")
+	}
+	if lost := p.relay.AwaitPublications(); lost > 0 {
+		p.log(slog.LevelError, "the last publications of a program may be lost", "count", lost)
+	}
+
+	if saidGoodbye {
+		p.completeGoodbye()
+	} else {
+		p.conn.close(nil, sessionEndedText)
+	}
+}
+
+// superviseRelay ends the program's session with the relay, and limits how long the relay outlives
+// the program's connection or the sidecar.
+func (p *program) superviseRelay(finished <-chan struct{}) {
+	ctx := p.relay.Context()
+	closed, closing := p.conn.closed, p.sidecar.closing.Done()
+	var outageEnd, shutdownEnd <-chan time.Time
+	for {
+		select {
+		case <-finished:
+			return
+		case <-ctx.Done():
+			if cause := context.Cause(ctx); cause != client.ErrClosed {
+				p.end(endingOf(cause))
+			}
+			return
+		case <-closed:
+			closed = nil
+			outageEnd = time.After(p.sidecar.cfg.OutageTimeout)
+		case <-closing:
+			closing = nil
+			shutdownEnd = time.After(shutdownTimeout)
+		case <-outageEnd:
+			p.relay.Stop(client.ErrClosed)
+		case <-shutdownEnd:
+			p.relay.Stop(client.ErrClosed)
+		}
+	}
+}
+
+// completeGoodbye leaves the cluster, and then responds to the program's GOODBYE.
+func (p *program) completeGoodbye() {
+	delivered := make(chan struct{})
+	p.relay.Queue(func() { close(delivered) }, 0)
+	select {
+	case <-delivered:
+	case <-p.relay.Context().Done():
+	}
+
+	// Close waits for the dispatcher, which blocks while the program does not read.
+	goodbye := codec.AppendGoodbye(nil, p.serializer, wamp.CloseGoodbyeAndOut, "")
+	context.AfterFunc(p.relay.Context(), func() { p.conn.close(goodbye, sessionEndedText) })
+	p.relay.Close()
+}
+
+// receive parses the next message into m, which is valid until the next call. It returns false
+// after the last message, after an invalid one, and when timeout fires.
+func (p *program) receive(m *codec.Message, timeout <-chan time.Time) bool {
+	if len(p.unprocessed) == 0 {
+		if p.isWelcomed.Load() {
+			p.relay.Flush()
+		}
+		p.batch = p.conn.awaitInput(p.batch, timeout)
+		p.unprocessed = p.batch
+	}
+	if len(p.unprocessed) == 0 {
+		return false
+	}
+
+	var message []byte
+	message, p.unprocessed = p.unprocessed.cut()
+	if err := p.parser.Parse(p.serializer, message, m); err != nil {
+		p.end(violation(err.Error()))
+		return false
+	}
+	return true
+}
+
+// forwardRequests handles the messages of an established session. It reports whether the program
+// has ended the session with GOODBYE.
+func (p *program) forwardRequests() (saidGoodbye bool) {
+	var m codec.Message
+	for p.receive(&m, nil) {
+		switch m.Type {
+		case wamp.Goodbye:
+			return !p.hasEnded.Load()
+		case wamp.Abort:
+			return false
+		case wamp.Publish:
+			p.publish(&m)
+		case wamp.Subscribe, wamp.Unsubscribe, wamp.Register, wamp.Unregister, wamp.Call:
+			p.handleRequest(&m)
+		case wamp.Cancel:
+			p.cancelCall(&m)
+		case wamp.Yield:
+			p.respond(&m)
+		case wamp.Error:
+			if m.RequestType != wamp.Invocation {
+				p.end(violation("a client may send ERROR only for an INVOCATION"))
+				return false
+			}
+			p.respond(&m)
+		default:
+			p.end(violation("unexpected message " + m.Type.String()))
+			return false
+		}
+	}
+	return false
+}
+
+// handleRequest forwards a request that always has a response.
+func (p *program) handleRequest(m *codec.Message) {
+	if p.hasEnded.Load() || !p.beginRequest() {
+		return
+	}
+
+	var err error
+	switch m.Type {
+	case wamp.Subscribe:
+		err = p.subscribe(m)
+	case wamp.Unsubscribe:
+		err = p.unsubscribe(m)
+	case wamp.Register:
+		err = p.register(m)
+	case wamp.Unregister:
+		err = p.unregister(m)
+	case wamp.Call:
+		err = p.call(m)
+	}
+
+	if err != nil {
+		p.queueResponse(p.errorResponse(m.Type, m.Request, err))
+	}
+}
+
+// beginRequest waits until another request may be outstanding. It returns false if the relay ends.
+func (p *program) beginRequest() bool {
+	select {
+	case p.outstanding <- struct{}{}:
+		return true
+	default:
+	}
+
+	p.relay.Flush()
+	select {
+	case p.outstanding <- struct{}{}:
+		return true
+	case <-p.relay.Context().Done():
+		return false
+	}
+}
+
+// sendResponse sends the final response to a request. Only the dispatcher may call it.
+func (p *program) sendResponse(message []byte) {
+	p.send(message)
+	<-p.outstanding
+}
+
+// send passes a message to the connection. After WELCOME, only the dispatcher may call it.
+func (p *program) send(message []byte) {
+	if len(message) > p.conn.maxMessageBytes {
+		p.end(ending{
+			reason: wamp.ErrPayloadSizeExceeded,
+			text: fmt.Sprintf("a message has %d bytes, but the program accepts only %d",
+				len(message), p.conn.maxMessageBytes),
+		})
+		return
+	}
+	p.conn.send(message)
+}
+
+// queueResponse is like sendResponse, for any goroutine. It does not block.
+func (p *program) queueResponse(message []byte) {
+	p.relay.Queue(func() { p.sendResponse(message) }, len(message))
+}
+
+// queue is like send, for any goroutine. It does not block.
+func (p *program) queue(message []byte) {
+	p.relay.Queue(func() { p.send(message) }, len(message))
+}
+
+// refusal returns an error that errorResponse passes on with this URI.
+func refusal(uri, text string) error {
+	return &client.Error{URI: uri, Payload: client.Args(text)}
+}
+
+// errorResponse encodes the ERROR for a request that has failed.
+func (p *program) errorResponse(t wamp.MessageType, request uint64, err error) []byte {
+	if refused, ok := errors.AsType[*client.Error](err); ok {
+		payload, _ := refused.Payload.Transcode(p.serializer)
+		return codec.AppendError(nil, p.serializer, t, request, []byte(refused.URI), payload.Payload)
+	}
+
+	if errors.Is(err, client.ErrInvalidRequest) {
+		return codec.AppendErrorText(nil, p.serializer, t, request, wamp.ErrInvalidArgument, err.Error())
+	}
+	return codec.AppendErrorText(nil, p.serializer, t, request, wamp.ErrCanceled,
+		"the request may have taken effect, but the sidecar has lost its node: "+err.Error())
+}
+
+// log writes a line about the program, unless there have been many of its kind.
+func (p *program) log(level slog.Level, text string, attributes ...any) {
+	s := p.sidecar
+	if !s.logSampler.Allow(level, text, uint64(p.conn.id), "") {
+		return
+	}
+
+	if p.isWelcomed.Load() {
+		attributes = append([]any{"realm", p.realm, "session", p.sessionID}, attributes...)
+	}
+	s.cfg.Log.Log(context.Background(), level, text, attributes...)
+}

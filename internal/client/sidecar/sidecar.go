@@ -1,0 +1,136 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/base/logsample"
+	"kleeblatt/internal/client"
+	"kleeblatt/transport"
+)
+
+const (
+	// DefaultOutageTimeout equals the default of resume_grace, after which a node has no reason to
+	// keep a subscriber's events.
+	DefaultOutageTimeout = 30 * time.Second
+	// DefaultStallTimeout is the default of Config.StallTimeout.
+	DefaultStallTimeout = 30 * time.Second
+
+	// maxPrograms limits the connections.
+	maxPrograms = 1024
+	// maxQueuedBytes limits the messages of the cluster that wait for one program.
+	maxQueuedBytes = 32 << 20
+	// shutdownTimeout is how long Close waits for the programs' last publications.
+	shutdownTimeout = 5 * time.Second
+)
+
+// Config configures a Sidecar.
+type Config struct {
+	// Listen is a ws or rs URL with a loopback address, or a unix URL.
+	Listen string
+	// Client is the template for each program's client. If it has Credentials, they replace the
+	// program's login.
+	Client client.Config
+	// LocalTicket, if set, is the ticket with which programs log in to use Client.Credentials.
+	LocalTicket auth.Secret
+	// OutageTimeout is how long a session lasts without a node; 0 means DefaultOutageTimeout.
+	OutageTimeout time.Duration
+	// StallTimeout is how long a program may leave its full output unread; 0 means
+	// DefaultStallTimeout.
+	StallTimeout time.Duration
+	Log          *slog.Logger
+}
+
+// Sidecar serves the programs of one listener.
+type Sidecar struct {
+	cfg        Config
+	url        string
+	server     *transport.Server
+	logSampler *logsample.Sampler
+	socketPath string // the path of the Unix socket, or ""
+
+	closing      context.Context // ends when Close is called
+	startClosing context.CancelFunc
+	mu           sync.Mutex // orders the start of a program and startClosing
+	programs     sync.WaitGroup
+}
+
+// Start begins to listen. It needs no node until a program connects.
+func Start(cfg Config) (*Sidecar, error) {
+	if err := cfg.Check(); err != nil {
+		return nil, err
+	}
+	cfg.OutageTimeout = cmp.Or(cfg.OutageTimeout, DefaultOutageTimeout)
+	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, DefaultStallTimeout)
+	cfg.Client.MaxQueuedBytes = cmp.Or(cfg.Client.MaxQueuedBytes, maxQueuedBytes)
+
+	s := &Sidecar{cfg: cfg, logSampler: logsample.New(cfg.Log)}
+	s.closing, s.startClosing = context.WithCancel(context.Background())
+
+	var err error
+	s.server, err = transport.New(transport.Config{
+		Loops: 1,
+		NewHandler: func(_ int, l transport.Loop) transport.Handler {
+			return newLoopHandler(l, cfg.StallTimeout, s.startProgram)
+		},
+		CheckOrigin: checkOrigin,
+		Limits: transport.Limits{
+			ConnectionsMax:       maxPrograms,
+			FirstMessageBytesMax: transport.DefaultMessageBytesMax,
+			OutboxBytesMax:       outboxBytes,
+		},
+		Log: cfg.Log,
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	if err := s.listen(); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, s.server.Start()
+}
+
+// URL returns the listener's URL, with its actual port.
+func (s *Sidecar) URL() string { return s.url }
+
+func (s *Sidecar) startProgram(c *connection) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing.Err() != nil {
+		c.close(nil, endShutdown.String())
+		return
+	}
+	s.programs.Go(newProgram(s, c).run)
+}
+
+// Close ends all sessions, and waits for their last publications.
+func (s *Sidecar) Close() {
+	s.server.StopAccepting()
+	s.removeSocket()
+
+	s.mu.Lock()
+	s.startClosing()
+	s.mu.Unlock()
+
+	// A program that neither reads nor closes its connection must not delay the exit.
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout+closeTimeout)
+	defer cancel()
+	go func() {
+		s.programs.Wait()
+		cancel()
+	}()
+	<-ctx.Done()
+
+	stopCtx, cancelStop := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancelStop()
+	s.server.Stop(stopCtx)
+
+	s.programs.Wait()
+	s.logSampler.Close()
+}
