@@ -51,6 +51,27 @@ func (w *durableWorld) backup(node string) []durable.Record {
 	return snapshot()
 }
 
+func TestTopicAtItsByteLimitSetsNothingAside(t *testing.T) {
+	t.Parallel()
+	w := newDurableWorld(t)
+	disk := new(archivingDisk)
+	w.change = func(c *simnode.Config) {
+		c.Storage = disk
+		c.TopicHistories[0].Bytes = 2500
+	}
+	w.start("a")
+	event := strings.Repeat("1", 1000)
+	w.publish("a", "realm1", "", "room.0", event, event, event, event)
+	w.Advance(time.Minute)
+
+	w.stop("a")
+	w.start("a")
+
+	if cause := w.node("a").Cluster().Report().Storage.SetAsideCause; cause != "" {
+		t.Errorf("a restart with the same configuration set the store aside: %s", cause)
+	}
+}
+
 func TestConfigurationDiscardsNothingWithoutACopy(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

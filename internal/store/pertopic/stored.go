@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
 )
@@ -45,7 +46,7 @@ func (h *Histories) ObserveEvictions(f func(wire.HistoryRecord)) { h.store.onEvi
 // AllTopics yields the topics that this node holds. They are valid until the store changes.
 func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 	for _, t := range h.store.topicList {
-		if !yield(t.Key(), StoredTopic{t.records, t.bounds()}) {
+		if !yield(t.Key(), StoredTopic{t.records, t.bounds(), &t.eventLog}) {
 			return
 		}
 	}
@@ -55,6 +56,18 @@ func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 type StoredTopic struct {
 	Records []wire.HistoryRecord // the topic's events
 	Bounds  Bounds               // which events were trimmed, evicted or cleared
+	log     *eventLog
+}
+
+// CountTrimmedUnder returns the number of events that the topic would drop under these limits.
+func (t StoredTopic) CountTrimmedUnder(limits route.TopicLimits) int {
+	if !t.log.exceeds(limits) {
+		return 0
+	}
+
+	trial := eventLog{records: slices.Clone(t.log.records), payloadBytes: t.log.payloadBytes, releases: t.log.releases}
+	logEditor{eventLog: &trial, limits: limits}.trimToLimits()
+	return t.log.eventCount() - trial.eventCount()
 }
 
 // Besides the events, a disk or backup has one record for the dropSummary of each topic, and one
