@@ -53,7 +53,8 @@
 //   - Calls use the new session at once. Publications wait until the old session is flushed
 //     (publish.go).
 //   - Registrations move with x_owner, and testaments are added to the new session and flushed in
-//     the old one (testament.go). If that flush fails, the client reports Lost.
+//     the old one (testament.go). If that flush fails, the client reports Lost. After a loss, it
+//     restores them (testament_restore.go).
 //   - Kept subscriptions switch at the resume call.
 //   - For ordinary subscriptions, and for kept ones on a router without x_resume, the new session's
 //     events are held until the old session has received everything that its node has sent

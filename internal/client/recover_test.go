@@ -366,7 +366,10 @@ func TestTestamentsFollowAPlannedMove(t *testing.T) {
 			p.expect(`[6,…`)
 			p = next
 		}
-		p.crash(newRouter).idle() // they have fired
+
+		next := p.crash(newRouter)
+		next.expect(`[48,#,{},"wamp.session.add_testament",["a"],{"scope":"detached"}]`)
+		next.expect(`[48,#,{},"wamp.session.add_testament",["b"]]`)
 	})
 }
 

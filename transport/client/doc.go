@@ -63,7 +63,8 @@
 //   - A call in flight fails with [ErrMayHaveRun], or is retried if [CallOptions.Idempotent] is
 //     set.
 //   - A publication in flight is retried, without duplicates.
-//   - The testaments of the lost session are published and are not restored.
+//   - The testaments of the lost session are published. The client adds them again, and repeats
+//     its last retained publication on their topics.
 //   - A request that made the router end the session fails, and is never sent again.
 //   - If the new session has another authid, the client reports [UserChanged]. Requests from before
 //     fail with [ErrUserChanged], rooms end, and kept subscriptions report a gap.

@@ -160,3 +160,13 @@ func TestTST_09_TheSessionsNodeDies(t *testing.T) {
 func TestTST_10_Announced(t *testing.T) {
 	here(t, func(p *place) { p.join("A").announced("dealer", "testament_meta_api") })
 }
+
+// A testament that could not be retained would delete its topic's value instead.
+func TestTestamentThatIsTooLargeToRetainIsRefused(t *testing.T) {
+	here(t, func(p *place) {
+		a := p.join("A")
+		payload := fmt.Sprintf(`,[%q,["%0*d"]],{"publish_options":{"retain":true}}`, p.uri("x"), 28<<10, 0)
+
+		a.refused(48, a.call("wamp.session.add_testament", `{}`, payload), "wamp.error.payload_size_exceeded")
+	})
+}

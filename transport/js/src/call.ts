@@ -7,7 +7,6 @@ import type {Host} from "./host.ts";
 import {toWireOptions} from "./options.ts";
 import {encodePayload, payloadBytes, resultValue} from "./payload.ts";
 import {calleeLostErrors, type Dict, type Message, noSuchProcedure, timedOut, Type, unavailable} from "./protocol.ts";
-import type {Login} from "./queue.ts";
 
 const maxRetries = 8;
 const maxDrainBackoff = 1000;
@@ -17,10 +16,8 @@ const calleeReturnTime = 5000;
 export interface CallHooks {
   /** A further condition on the connection. */
   isReady?: () => boolean;
-  /** Reports whether the CALL succeeds without being sent. */
-  isDone?: (message: Message) => boolean;
-  /** Called with the CALL when its result arrives. */
-  onresult?: (connection: Connection, login: Login, message: Message) => void;
+  /** Called when a connection is ready for the CALL, which `request` sends. */
+  send?: (connection: Connection, message: Message, request: () => Promise<unknown>) => Promise<unknown>;
 }
 
 function isRetryable(error: unknown, followsOutage: boolean): boolean {
@@ -46,7 +43,6 @@ export function call(
   const wireOptions = {...toWireOptions(codec, options), receive_progress: !!onprogress};
   const payload = encodePayload(codec, args, kwargs);
   const message = [Type.Call, 0, wireOptions, procedure, ...payload];
-  if (hooks.isDone?.(message)) return Promise.resolve();
 
   const bytes = payloadBytes(payload);
   const {login} = requests;
@@ -63,10 +59,7 @@ export function call(
       signal: deadline,
       // The second reason is that of AbortSignal.timeout.
       hasTimedOut: () => uriOf(deadline.reason) === timedOut || deadline.reason?.name === "TimeoutError",
-      onresponse(result) {
-        hooks.onresult?.(connection, login, message);
-        return resultValue(result[3], result[4]);
-      },
+      onresponse: (result) => resultValue(result[3], result[4]),
       onprogress(result) {
         const retry = attempt > 1 ? [{attempt, first}] : [];
         first = false;
@@ -82,12 +75,11 @@ export function call(
 
     for (let attempt = 1; ; attempt++) {
       try {
-        return await requests.run((connection) => send(connection, attempt, deadline), {
-          isReady,
-          signal: deadline,
-          bytes,
-          login,
-        });
+        const run = (connection: Connection) => {
+          const request = () => send(connection, attempt, deadline);
+          return hooks.send ? hooks.send(connection, message, request) : request();
+        };
+        return await requests.run(run, {isReady, signal: deadline, bytes, login});
       } catch (e) {
         if (!idempotent || deadline.aborted) throw e;
 

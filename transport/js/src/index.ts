@@ -7,7 +7,7 @@
 //   Memberships   presence in topics, and their lists of members
 //   Procedures    registrations
 //   OnceStream    publications that are retried until they are acknowledged
-//   Testaments    testaments, which follow the client when its node drains
+//   Testaments    testaments, which follow the client to its next session
 //
 // Streams and RunServer are the two ends of resumable calls. Their steps are ordinary calls, so they restore nothing.
 

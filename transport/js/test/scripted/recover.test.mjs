@@ -405,7 +405,7 @@ await test("in a drain the old session serves until the new one is registered, a
   assert.deepEqual(c.nodes[0].heard.map(([type]) => type).filter((type) => type === 6 || type > 64), [66, 70, 6]);
 });
 
-await test("testaments follow a planned move, and are not restored after a loss", async (c) => {
+await test("testaments follow a planned move, and are restored after a loss", async (c) => {
   const [add, flush] = ["wamp.session.add_testament", "wamp.session.flush_testaments"];
   const {session} = await open(c);
   const args = ["offline"];
@@ -421,13 +421,14 @@ await test("testaments follow a planned move, and are not restored after a loss"
   await until(() => !c.nodes[0].sessions.size, "GOODBYE");
   c.cut(c.nodes[1]);
   await until(() => session.url === c.urls[2], "the third node");
-  await session.publish("com.any", [], {acknowledge: true});
+  await until(() => order.length === 5, "the restored testament");
 
   assert.deepEqual(order, [
     [1, add, ["com.state", ["offline"], {}], {publish_options: {retain: true}}],
     [0, flush, [], {scope: "detached"}],
     [0, flush, [], {scope: "destroyed"}],
     [0],
+    [2, add, ["com.state", ["offline"], {}], {publish_options: {retain: true}}],
   ]);
 });
 
