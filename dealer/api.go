@@ -16,6 +16,8 @@ type Callee struct {
 	// NodeName, Session).
 	Order    uint64
 	NodeName string
+	// ID is the callee's own ID for the registration, or 0 if it uses [Registration.KeyID].
+	ID uint64
 	// Shard is the hash of the shard name that the callee registered with (x_shard), or 0 for none.
 	// See [Registration.PickByKey].
 	Shard          uint64
@@ -29,4 +31,7 @@ type Callee struct {
 	// Preferred is true for a callee of the local node to which the router first offers the calls
 	// that have [Call.PrefersLocal].
 	Preferred bool
+	// StandsBy is true for a callee of the local node that stays registered when it loses a
+	// conflict, because it would not register again.
+	StandsBy bool
 }

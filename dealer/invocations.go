@@ -17,7 +17,7 @@ type Origin struct {
 // Invocation is the callee-side record of a call in flight. It belongs to an [Invocations] table
 // and is valid until it is closed.
 type Invocation struct {
-	ID           uint64 // INVOCATION.Request, sequential from 1 in the callee's session; read-only
+	ID           uint64 // INVOCATION.Request, sequential in the callee's session; read-only
 	Callee       Slot   // the callee's session; read-only
 	Origin              // identifies the call and its caller; read-only
 	Registration uint64 // the ID of the called registration; read-only
@@ -175,7 +175,7 @@ type Verdict uint8
 const (
 	Running   Verdict = iota + 1 // the invocation is in flight
 	Late                         // the invocation has already ended, so the response is discarded
-	NotIssued                    // the ID was never issued, which is a protocol violation
+	NotIssued                    // the ID was never issued to this session
 )
 
 // Judge looks up the invocation that a callee is responding to and classifies its ID. An ID that
@@ -191,7 +191,15 @@ func (invs *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
 	return nil, NotIssued
 }
 
-// Issued returns the session's latest invocation ID, or 0 if it has had no invocation.
+// StartAfter makes the session's invocation IDs begin at id+1 instead of 1. It has no effect after
+// the session's first invocation. Judge classifies the skipped IDs as [Late].
+func (invs *Invocations) StartAfter(callee Slot, id uint64) {
+	if s := invs.sessions.AtOrAllocate(uint32(callee)); s.lastInvocationID == 0 {
+		s.lastInvocationID = id
+	}
+}
+
+// Issued returns the session's latest invocation ID, or the ID after which they will begin.
 func (invs *Invocations) Issued(callee Slot) uint64 {
 	if s := invs.sessions.AtOrNil(uint32(callee)); s != nil {
 		return s.lastInvocationID

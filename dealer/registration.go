@@ -14,7 +14,8 @@ import (
 // immutable apart from its round-robin counter.
 type Registration struct {
 	Key
-	ID     uint64
+	ID     uint64      // the id under which the first callee holds the registration
+	KeyID  uint64      // the id for all callees without one of their own
 	Invoke wamp.Invoke // the invocation policy of the first callee
 
 	// Created is the earliest REGISTER timestamp (Callee.Order) of any callee since the
@@ -48,6 +49,9 @@ func (r *Registration) Callee(node uint8, session uint64) *Callee {
 	}
 	return nil
 }
+
+// IDOf returns the id under which c holds the registration.
+func (r *Registration) IDOf(c *Callee) uint64 { return cmp.Or(c.ID, r.KeyID) }
 
 // indexOf returns the position of a session in Callees, or -1.
 func (r *Registration) indexOf(node uint8, session uint64) int {
@@ -219,7 +223,8 @@ func (r *Registration) withCallees(callees []Callee) *Registration {
 
 	s := &Registration{
 		Key:               r.Key,
-		ID:                r.ID,
+		ID:                r.IDOf(&callees[0]),
+		KeyID:             r.KeyID,
 		Invoke:            callees[0].Invoke,
 		Created:           min(r.Created, callees[0].Order),
 		roundRobinCounter: r.roundRobinCounter,
@@ -296,7 +301,8 @@ func (c *Callee) Same(d *Callee) bool { return c.compare(d) == 0 }
 func newRegistration(k Key, id uint64, c Callee) *Registration {
 	return &Registration{
 		Key:               k,
-		ID:                id,
+		ID:                cmp.Or(c.ID, id),
+		KeyID:             id,
 		Invoke:            c.Invoke,
 		Created:           c.Order,
 		Callees:           []Callee{c},

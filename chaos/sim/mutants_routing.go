@@ -311,13 +311,13 @@ var routingMutants = []mutant{
 	},
 	{
 		"internal/router/tables/registration_conflicts.go",
-		"\t\t\tout = t.revokeConflictLoser(v.key, id, c, out)\n",
+		"\t\t\tout = t.revokeConflictLoser(v.key, c, out)\n",
 		"",
 		"the loser of a conflict is not notified",
 	},
 	{
 		"internal/router/tables/registration_conflicts.go",
-		"\t\tif realm.Conflict == route.ConflictStandby {\n\t\t\tt.stats",
+		"\t\tif conflict.Policy == route.ConflictStandby {\n\t\t\tt.stats",
 		"\t\tif realm.Conflict == route.ConflictStandby && len(losers) > 1 {\n\t\t\tt.stats",
 		"a standby callee is revoked",
 	},

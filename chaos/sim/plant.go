@@ -75,6 +75,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --with history-order", 200}}
 	case "orphans":
 		return []runSeries{{"--swarm --calm --with orphans", 200}}
+	case "lost-events":
+		return []runSeries{{"--swarm --calm --with lost-events", 200}}
 	case "horizon":
 		return []runSeries{{"--swarm --calm --with horizon", 100}}
 	case "followers":

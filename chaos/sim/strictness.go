@@ -47,6 +47,10 @@ type strictnessCounters struct {
 
 	RarePausesJudged, FrequentPausesJudged uint64 // the pauses of the feature paused-peer
 
+	// These count the subscribers of the feature lost-events that were closed, and that have
+	// stayed.
+	ClosedAfterLoss, SparedAfterLoss uint64
+
 	// These count the scenes of the feature bursts to which all rules applied, the final responses,
 	// the progressive calls that have succeeded, and the readings that a collector has got.
 	BurstScenesJudged, BurstResponses, BurstUploads, BurstReadings uint64
@@ -63,6 +67,11 @@ func (c *strictnessCounters) summary(out io.Writer) {
 			c.ReplaysJudged, c.ReplayPairsJudged)
 		fmt.Fprintf(out, "limits that merges reached: %d time, %d memory, %d congestion, %d bytes per step\n",
 			c.MergeTimeouts, c.MergeOverflows, c.MergePauses, c.MergeSlices)
+	}
+
+	if c.SparedAfterLoss > 0 {
+		fmt.Fprintf(out, "realms like Crossbar: %d subscribers closed after a loss, %d spared\n",
+			c.ClosedAfterLoss, c.SparedAfterLoss)
 	}
 
 	if c.LoneSavedLists > 0 {

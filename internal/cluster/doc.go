@@ -17,6 +17,7 @@
 //	peer*.go           each peer's state, slot, link events, stale entries, traits and health
 //	near*.go           the peers for which responses wait
 //	forward*.go        frames between the workers and the links
+//	lostevents.go      the reports of lost events in realms like Crossbar
 //	roster.go          the event store's roster
 //	retained*.go       retained events, and the clock by which they expire
 //	testaments.go      the publication of a lost node's testaments by one survivor
@@ -47,6 +48,23 @@
 //   - A peer with testaments or Crossbar's session details is gone or returns.
 //   - A user is banned, or sessions are killed by user, role or realm.
 //   - A running node starts a new incarnation.
+//
+// # Lost events
+//
+// A link drops events when it is full, and discards its window after a long outage. Its receiver
+// never learns which, so the sender matches each such event of a realm like Crossbar against the
+// peer's subscriptions. Once the peer is reachable, the sender reports their ids, at most once a
+// second and until the peer responds. The peer's workers then close the subscribers
+// (internal/router/worker/subscribe_lost.go). No report crosses a partition, so both sides keep
+// serving. A report names the incarnation that the events were for, and a restarted node ignores
+// it.
+//
+//   - The report covers all subscriptions if the sender has discarded the peer's entries, after
+//     cluster.retain or because the peer was forgotten.
+//   - It can include events that have arrived without an acknowledgement, or that a filter would
+//     have withheld, and it also closes sessions that have subscribed since the loss.
+//   - There is no report if the sender exits first, if either node runs 0.12, or if the sender has
+//     not known of the subscription. Later events can arrive before the close.
 //
 // # Wrong clocks
 //

@@ -23,6 +23,7 @@ func (c *Cluster) Forward(to *broker.NodeSet, lane uint64, frame []byte) {
 			continue
 		case isEvent && m.link.OverBudget():
 			c.counters.OverBudget++
+			m.recordLostEvent(frame)
 		default:
 			m.link.Send(lane, frame)
 		}
@@ -43,10 +44,12 @@ func (m *Member) sendSequenced(lane uint64, frame []byte) {
 	switch {
 	case m.link.OverBudget():
 		c.counters.OverBudget++
+		m.recordLostEvent(frame)
 	case m.withholdsTestament(frame):
 		// Kept subscriptions fetch it if the peer returns.
 	case m.mayDuplicate(frame):
 		c.counters.Dropped++
+		m.recordLostEvent(frame)
 	default:
 		m.link.Send(lane, frame)
 		if m.link.Link().Dropped() == droppedBefore {

@@ -68,6 +68,7 @@ func (m *Member) notifyIfForgotten() {
 	} else if f.notifiedIncarnation != incarnation {
 		f.notifiedIncarnation = incarnation
 		m.link.NotifyForgotten()
+		m.recordUnknownLosses(gossip.Life(incarnation)) // an earlier record may have been evicted with the peer
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/store/roll"
 )
 
@@ -45,6 +47,7 @@ func (c *Cluster) finalEventsReplicated() bool {
 // calls done when they have, or when the handover has made no progress for the timeout.
 func (c *Cluster) Leave(timeout time.Duration, done func()) {
 	c.roll().SetLeaving()
+	c.setLeaving(0, true)
 	c.roster.Leave(c.Now())
 	c.flushRoster()
 	c.topicHistories.StartHandover()
@@ -67,6 +70,7 @@ func (c *Cluster) FinishHandover(done func()) {
 func (c *Cluster) serveLeavingRequest(from string, _ []byte, respond func([]byte, bool)) {
 	m := c.Member(from)
 	m.leavingIncarnation = m.incarnation()
+	c.setLeaving(m.slot, true)
 	c.roll().MarkPeerLeaving(roll.Process{Name: from, Incarnation: m.incarnation().Epoch})
 	if c.host.IsShuttingDown() {
 		respond([]byte(responseAlsoLeaving), true)
@@ -83,6 +87,12 @@ func (c *Cluster) serveLeavingRequest(from string, _ []byte, respond func([]byte
 		c.handover.Fetch(m.Info(), func(error) { join.Done() })
 	}
 	c.histories.replicas.TakeOverFromPeer(from, join.Done)
+}
+
+// setLeaving records whether the callees of a node are expected to move to other nodes.
+func (c *Cluster) setLeaving(node route.NodeSlot, isLeaving bool) {
+	c.tables.SetLeaving(node, isLeaving)
+	c.workers.Broadcast(worker.Input{Kind: worker.InNodeLeaving, Node: node, On: isLeaving})
 }
 
 // Seal stops publishing, and calls Retire once the replicas have confirmed this node's last events

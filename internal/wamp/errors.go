@@ -174,9 +174,9 @@ const (
 	// twice.
 	ErrTimeout = "wamp.error.timeout"
 
-	// ErrUnavailable means that a limit was reached, all callees are busy, a plugin failed, a peer
-	// did not respond, an HTTP backend is unreachable, or the client's address has too many failed
-	// logins. The message names the cause.
+	// ErrUnavailable means that a limit was reached, all callees are busy or moving to another
+	// node, a plugin failed, a peer did not respond, an HTTP backend is unreachable, or the
+	// client's address has too many failed logins. The message names the cause.
 	//
 	// Remedy: Retry with backoff. If the error persists, raise the limit that the message names or
 	// add callees.
@@ -226,8 +226,8 @@ const (
 	// Remedy: Reconnect to another node.
 	CloseSystemShutdown = "wamp.close.system_shutdown"
 
-	// CloseEventsLost means that events for the session's subscriptions may have been lost. The
-	// [sidecar](../clients/sidecar.md) closes sessions for this.
+	// CloseEventsLost means that events for the session's subscriptions may have been lost. Realms
+	// with `like: crossbar` and the [sidecar](../clients/sidecar.md) close sessions for this.
 	//
 	// Remedy: Reconnect, and load the application's state again.
 	CloseEventsLost = "kleeblatt.close.events_lost"

@@ -133,6 +133,10 @@ type Config struct {
 	// Encrypts specifies whether the caller can accept both plain and encrypted connections, and
 	// dials encrypted ones. If both ends can, they refuse connections with Input.Plain.
 	Encrypts bool
+	// OnEventLost, unless it is nil, is called for each event that the link drops, or discards
+	// without an acknowledgement. head is the frame, or at least its first 4 KiB. It is valid only
+	// during the call, which must not use the Machine.
+	OnEventLost func(head []byte)
 
 	// Health lets the links of a process share one record of its stalls (periods in which the
 	// process did not run). Links that share it must be used by one goroutine at a time. If Health

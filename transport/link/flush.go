@@ -13,6 +13,7 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 	switch {
 	case n > m.cfg.MaxMessage:
 		m.stats.TooLarge++
+		m.reportLostEvent(flags, in.Bytes)
 		return out
 	case in.Call && m.callsFailed:
 		m.stats.Cancelled++
@@ -20,15 +21,18 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 		return m.dialOnDemand(in.Now, out)
 	case m.state >= Down:
 		l.countRejected(flags)
+		m.reportLostEvent(flags, in.Bytes)
 		return m.dialOnDemand(in.Now, out)
 	case l.bufferedBytes > 0 && l.bufferedBytes+n > m.cfg.Window:
 		var ok bool
 		out, ok = m.handleFullWindow(in, l, out)
 		if !ok {
+			m.reportLostEvent(flags, in.Bytes)
 			return m.dialOnDemand(in.Now, out)
 		}
 	case l.isPaused && m.shouldDropEvent(l, flags):
 		m.stats.Dropped++
+		m.reportLostEvent(flags, in.Bytes)
 		return out
 	}
 

@@ -92,3 +92,33 @@ func (l *sendLane) reduceLossesTo(n int64) {
 		}
 	}
 }
+
+// splitEvent describes an event that takes several records. Its first record may be acknowledged
+// and released long before its last one, so the lane keeps a copy for Config.OnEventLost.
+type splitEvent struct {
+	head      []byte // the first minFragmentBytes of the frame
+	endRecord uint64 // the number of the first record after the frame; 0 if there is no such event
+}
+
+func (m *Machine) reportLostEvent(flags byte, head []byte) {
+	if m.cfg.OnEventLost != nil && lossKindOf(flags) == LostEvent {
+		m.cfg.OnEventLost(head)
+	}
+}
+
+// reportUnackedEvents reports the events of a lane whose window is about to be discarded.
+func (m *Machine) reportUnackedEvents(l *sendLane) {
+	if l.firstUnackedRecord < l.releasedEvent.endRecord {
+		m.reportLostEvent(flagEvent, l.releasedEvent.head)
+	}
+
+	// If the first record continues a frame, that frame is either no event or releasedEvent.
+	beginsFrame := true
+	l.forEachUnackedRecord(func(c *chunk, off int, number uint64) {
+		flags, _, body, _, _ := readRecord(c.encodedRecords[off:])
+		if beginsFrame && number >= l.releasedEvent.endRecord {
+			m.reportLostEvent(flags, body)
+		}
+		beginsFrame = flags&flagEndOfFrame != 0
+	})
+}

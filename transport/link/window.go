@@ -13,6 +13,9 @@ type chunk struct {
 	encodedRecords    []byte // the encoded records; the capacity is smallChunkBytes or chunkBytes
 	firstRecordNumber uint64 // number of the first record
 	recordCount       uint64 // the number of records
+	// splitEvent is set if the last record begins an event that continues in the next chunk. Its
+	// head is a part of encodedRecords.
+	splitEvent splitEvent
 }
 
 // endRecordNumber returns the number of the first record after the chunk.
@@ -45,6 +48,7 @@ func (p *chunkPool) get(firstRecord uint64, capacity int) *chunk {
 func (p *chunkPool) put(c *chunk) {
 	c.encodedRecords = c.encodedRecords[:0]
 	c.recordCount = 0
+	c.splitEvent = splitEvent{}
 	p.freeChunks = append(p.freeChunks, c)
 }
 
@@ -88,6 +92,8 @@ type sendLane struct {
 	acceptedFrames frameCounts // the frames for the peer's current incarnation, including those rejected while down
 	lostFrames     frameCounts // counts the accepted frames that were discarded
 
+	releasedEvent splitEvent // the latest split event whose first record has been acknowledged
+
 	ackProbe ackProbe
 
 	isPaused      bool // the last FxPaused had On set
@@ -116,6 +122,7 @@ func (l *sendLane) countRejected(flags byte) {
 func (l *sendLane) addFrame(p *chunkPool, flags byte, tableVersion uint64, frame []byte) {
 	l.acceptedFrames[lossKindOf(flags)]++
 
+	var split *splitEvent
 	rest := frame
 	for {
 		c := l.tailChunk(p)
@@ -123,6 +130,9 @@ func (l *sendLane) addFrame(p *chunkPool, flags byte, tableVersion uint64, frame
 		switch {
 		case len(rest) <= space:
 			l.addRecord(c, flags|flagEndOfFrame, tableVersion, rest)
+			if split != nil {
+				split.endRecord = l.nextRecordNumber
+			}
 			return
 		case cap(c.encodedRecords) < chunkBytes:
 			c.encodedRecords = append(make([]byte, 0, chunkBytes), c.encodedRecords...)
@@ -130,6 +140,10 @@ func (l *sendLane) addFrame(p *chunkPool, flags byte, tableVersion uint64, frame
 			l.chunks = append(l.chunks, p.get(l.nextRecordNumber, chunkBytes))
 		default:
 			l.addRecord(c, flags, tableVersion, rest[:space])
+			if split == nil && lossKindOf(flags) == LostEvent {
+				split = &c.splitEvent
+				split.head = c.encodedRecords[len(c.encodedRecords)-space:][:minFragmentBytes]
+			}
 			rest = rest[space:]
 		}
 	}
@@ -191,6 +205,9 @@ func (l *sendLane) releaseAcked(p *chunkPool, n uint64) {
 		l.bufferedBytes -= len(c.encodedRecords)
 		l.inflightBytes -= len(c.encodedRecords) - l.ackedHeadChunkBytes
 		l.ackedHeadChunkBytes = 0
+		if s := &c.splitEvent; s.endRecord != 0 {
+			l.releasedEvent = splitEvent{append(l.releasedEvent.head[:0], s.head...), s.endRecord}
+		}
 
 		p.put(c)
 		l.chunks[l.headChunkIndex] = nil

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 )
 
@@ -115,6 +116,15 @@ func (w *World) Start(name string, workers int) *Node {
 		}
 		n.Config = *cfg
 	}
+
+	changeWorker := c.Worker
+	c.Worker = func(cfg *worker.WorkerConfig) {
+		cfg.NumbersInvocationsFromOne = true
+		if changeWorker != nil {
+			changeWorker(cfg)
+		}
+	}
+
 	n.Node = simnode.New(c)
 	for i, l := range n.Loops {
 		l.Handler = n.Handler(i)

@@ -128,7 +128,8 @@ func TestP9_I3_EarlierRegistrationWinsAfterPartition(t *testing.T) {
 	x.a.Expect(wamp.Error)
 }
 
-// A callee that has not announced registration revocation gets no unsolicited UNREGISTERED.
+// A callee that has not announced registration revocation gets no unsolicited UNREGISTERED. It
+// stands by instead.
 func TestRRV_02_RevocationIsNotSentWithoutTheFeature(t *testing.T) {
 	t.Parallel()
 	x := newCallees(t, 0)
@@ -140,7 +141,7 @@ func TestRRV_02_RevocationIsNotSentWithoutTheFeature(t *testing.T) {
 	x.heal()
 	x.w.Advance(3 * time.Second)
 	x.expectCallee("t.p", x.b)
-	if x.a.Loop.Sent != sent || x.stats(x.a).Revoked != 1 {
+	if x.a.Loop.Sent != sent || x.stats(x.a).StoodBy != 1 {
 		t.Errorf("it got %v", x.a.LastType())
 	}
 }

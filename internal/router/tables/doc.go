@@ -21,9 +21,18 @@
 // passed. A node that has precedence refuses the claim before it acknowledges it. After a
 // partition, a procedure can still have two owners (registration_conflicts.go). All nodes route to
 // the earlier one at once. When the winner has not changed for half a second, the later owner's
-// node revokes its registration or puts it on standby. With x_owner or force_reregister, a new
-// session takes over the registration of an earlier one (registration_takeover.go,
-// registration_holders.go).
+// node revokes its registration, or puts it on standby if the realm specifies that or the callee
+// would not register again. With x_owner or force_reregister, a new session takes over the
+// registration of an earlier one (registration_takeover.go, registration_holders.go). When a
+// graceful shutdown removes a procedure's last callee, a second index keeps the procedure for 10 s,
+// so that its calls fail as unavailable and not as unknown (registration_vacated.go).
+//
+// An id is a keyed hash of the realm, match policy and URI, so all nodes agree on it
+// (tables_ids.go). In a realm like Crossbar, the hash of a single registration also covers the
+// callee's session id. The registration then has the id of its first callee, and each such callee
+// causes on_create and on_delete. Release 0.12 uses the other id, so calls to and from it find
+// their registration by URI. Subscription ids never depend on a session, because a node's interest
+// names none.
 //
 // # Sessions
 //

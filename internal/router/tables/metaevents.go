@@ -481,8 +481,12 @@ func (m *metaEvents) reportRegister(k tableKey, id, session uint64, otherCalleeC
 	if !m.hasRegistrationListener(k.realmIndex) {
 		return
 	}
-	if r := m.tables.registration(k); otherCalleeCount <= 0 && r != nil {
-		m.queueEvent(k, metaEventCreate, session, registrationDetails(r))
+
+	// For listeners, a callee with an id of its own is a registration of its own.
+	if r := m.tables.registration(k); r != nil && (otherCalleeCount <= 0 || id != r.KeyID) {
+		created := *r
+		created.ID = id
+		m.queueEvent(k, metaEventCreate, session, registrationDetails(&created))
 	}
 	m.queueEvent(k, metaEventSessionAdded, session, id)
 }
@@ -522,7 +526,7 @@ func (m *metaEvents) reportUnregister(k tableKey, id, session uint64, otherCalle
 		return
 	}
 	m.queueEvent(k, metaEventSessionRemoved, session, id)
-	if otherCalleeCount <= 0 {
+	if otherCalleeCount <= 0 || id == m.tables.ownCalleeID(k, wamp.Single, session) {
 		m.queueEvent(k, metaEventDelete, session, id)
 	}
 }

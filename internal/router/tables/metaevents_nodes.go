@@ -109,8 +109,8 @@ func (m *metaEvents) reportAddedCallees(node route.NodeSlot) {
 		r := m.tables.registration(c.tableKey)
 		otherCalleeCount := m.reportedCalleeCount(c.tableKey, r)
 		m.decrementOrDelete(m.unreportedCalleeCounts, c.tableKey)
-		if r.Callee(uint8(node), c.session) != nil {
-			m.reportRegister(c.tableKey, r.ID, c.session, otherCalleeCount)
+		if callee := r.Callee(uint8(node), c.session); callee != nil {
+			m.reportRegister(c.tableKey, r.IDOf(callee), c.session, otherCalleeCount)
 		}
 	}
 }

@@ -323,8 +323,9 @@ func (t *Tables) respondDelayed(a *delayedResponse, out []Effect) []Effect {
 	}
 
 	x := Effect{Kind: TxProposalResult, Worker: a.op.Worker, Token: a.proposalID, Err: wamp.ErrProcedureAlreadyExists}
-	if r := t.registration(a.key); r.Callee(0, a.op.Session) != nil {
-		x.ID = r.ID
+	r := t.registration(a.key)
+	if c := r.Callee(0, a.op.Session); c != nil {
+		x.ID = r.IDOf(c)
 		x.Err = ""
 	}
 	return append(out, x)

@@ -153,6 +153,7 @@ func (t *Tables) WakeAt() int64 { return t.wakeAt }
 // parameter is true if this node is in sync with all reachable peers.
 func (t *Tables) Tick(now, wall int64, settled bool, out []Effect) []Effect {
 	t.wakeAt = 0
+	t.expireVacancies(now)
 	out = t.reportClockSkew(now, wall, out)
 
 	for _, v := range slices.Clone(t.losingConflicts) {
@@ -188,42 +189,46 @@ func (t *Tables) Tick(now, wall int64, settled bool, out []Effect) []Effect {
 }
 
 // enforceConflictResolution revokes the local callees that have lost a conflict, or puts them on
-// standby if the realm is configured so.
+// standby if the realm is configured so or if they would not register again.
 func (t *Tables) enforceConflictResolution(v *conflictResolution, out []Effect) []Effect {
 	realm := t.realms.At(v.key.realmIndex)
-	id := t.registration(v.key).ID
+	r := t.registration(v.key)
 	losers := t.losingCallees(v.key)
 	v.isEnforced = true
 
 	for i := range losers {
 		c := &losers[i]
 		if c.Superseded {
-			out = t.revokeCalleeWithReason(v.key, id, c, wamp.ErrUnregistered, out)
+			out = t.revokeCalleeWithReason(v.key, c, wamp.ErrUnregistered, out)
 			continue
 		}
 
 		conflict := &Conflict{
-			realm.Name, v.key.match, v.key.uri, id, c.Session, v.winningCallee.Session, v.winningCallee.NodeName,
-			realm.Conflict,
+			realm.Name, v.key.match, v.key.uri, r.IDOf(c), c.Session, v.winningCallee.Session,
+			v.winningCallee.NodeName, realm.Conflict,
 		}
-		if realm.Conflict == route.ConflictStandby {
+		if c.StandsBy {
+			conflict.Policy = route.ConflictStandby
+		}
+		if conflict.Policy == route.ConflictStandby {
 			t.stats.StoodBy++
 		} else {
 			t.stats.Revoked++
-			out = t.revokeConflictLoser(v.key, id, c, out)
+			out = t.revokeConflictLoser(v.key, c, out)
 		}
 		out = append(out, Effect{Kind: TxReportConflict, Conflict: conflict})
 	}
 	return out
 }
 
-func (t *Tables) revokeConflictLoser(k tableKey, id uint64, c *dealer.Callee, out []Effect) []Effect {
-	return t.revokeCalleeWithReason(k, id, c, wamp.ErrProcedureAlreadyExists, out)
+func (t *Tables) revokeConflictLoser(k tableKey, c *dealer.Callee, out []Effect) []Effect {
+	return t.revokeCalleeWithReason(k, c, wamp.ErrProcedureAlreadyExists, out)
 }
 
 // revokeCalleeWithReason ends the registration of a local callee, and notifies its session with the
 // reason.
-func (t *Tables) revokeCalleeWithReason(k tableKey, id uint64, c *dealer.Callee, reason string, out []Effect) []Effect {
+func (t *Tables) revokeCalleeWithReason(k tableKey, c *dealer.Callee, reason string, out []Effect) []Effect {
+	id := t.registration(k).IDOf(c)
 	e := t.calleeElement(k, c)
 	t.removeCallee(k, 0, c.Session)
 

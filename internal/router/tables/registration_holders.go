@@ -164,8 +164,8 @@ func (t *Tables) setCalleeSuperseded(key calleeKey, superseded bool) {
 	updatedCallee := *c
 	updatedCallee.Superseded = superseded
 	s := &t.draftSnapshots[key.key.realmIndex]
-	s.Dealer = s.Dealer.WithCallee(r.Key, r.ID, c.Invoke, updatedCallee)
-	t.registrationChanged(key.key, r.ID)
+	s.Dealer = s.Dealer.WithCallee(r.Key, r.KeyID, c.Invoke, updatedCallee)
+	t.registrationChanged(key.key, r.KeyID)
 
 	if superseded && key.node == 0 {
 		t.reopenConflictResolution(key.key)

@@ -40,8 +40,8 @@ func (t *Tables) addShardHash(key calleeKey, shard uint64) {
 		updatedCallee := *c
 		updatedCallee.Shard = shard
 		s := &t.draftSnapshots[key.key.realmIndex]
-		s.Dealer = s.Dealer.WithCallee(r.Key, r.ID, c.Invoke, updatedCallee)
-		t.registrationChanged(key.key, r.ID)
+		s.Dealer = s.Dealer.WithCallee(r.Key, r.KeyID, c.Invoke, updatedCallee)
+		t.registrationChanged(key.key, r.KeyID)
 	}
 }
 

@@ -111,7 +111,7 @@ func (t *Tables) revokeIfBeingReplaced(k tableKey, session uint64, out []Effect)
 
 	for i := range r.Callees {
 		if t.takesOverFrom(k, &r.Callees[i], own) {
-			return t.revokeCalleeWithReason(k, r.ID, own, wamp.ErrUnregistered, out)
+			return t.revokeCalleeWithReason(k, own, wamp.ErrUnregistered, out)
 		}
 	}
 	return out
@@ -148,7 +148,7 @@ func (t *Tables) finishTakeover(a *delayedResponse, out []Effect) []Effect {
 		for _, c := range t.calleesReplacedBy(a.key, x) {
 			t.stats.Taken++
 			if c.Node == 0 {
-				out = t.revokeCalleeWithReason(a.key, r.ID, &c, wamp.ErrUnregistered, out)
+				out = t.revokeCalleeWithReason(a.key, &c, wamp.ErrUnregistered, out)
 				continue
 			}
 
@@ -172,7 +172,7 @@ func (t *Tables) finishTakeover(a *delayedResponse, out []Effect) []Effect {
 			Err:    wamp.ErrProcedureAlreadyExists,
 		})
 	}
-	return t.acknowledgeChange(a.key, &a.op, a.proposalID, r.ID, out)
+	return t.acknowledgeChange(a.key, &a.op, a.proposalID, r.IDOf(x), out)
 }
 
 // maybeTakeOverByOwner is called when a callee of another node becomes visible. It starts a

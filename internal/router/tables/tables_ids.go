@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/wamp"
 )
 
 // existingOrNewEntryID returns the id of k's subscription or registration. If there is none, it
@@ -15,9 +16,19 @@ func (t *Tables) existingOrNewEntryID(k tableKey) uint64 {
 			return e.ID
 		}
 	} else if r := t.registration(k); r != nil {
-		return r.ID
+		return r.KeyID
 	}
 	return t.newEntryID(k)
+}
+
+// ownCalleeID returns the id that a session gets for a procedure with the policy single in a realm
+// like Crossbar, and otherwise 0. It is the same on all nodes, but differs in the client's next
+// session, because autobahn-python aborts at an id that it knows from an earlier connection.
+func (t *Tables) ownCalleeID(k tableKey, invoke wamp.Invoke, session uint64) uint64 {
+	if invoke != wamp.Single || !t.realms.At(k.realmIndex).LikeCrossbar {
+		return 0
+	}
+	return t.deriveID(k, session)
 }
 
 // newEntryID derives an unused id for k.

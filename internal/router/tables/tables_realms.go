@@ -19,7 +19,7 @@ func (t *Tables) FreeRealms(d *Directory, unused []*route.Realm) []*route.Realm 
 	unused = slices.DeleteFunc(unused, func(r *route.Realm) bool {
 		s := &t.draftSnapshots[r.Index]
 		l := &d.sessionsByRealm[r.Index]
-		return s.Broker.Len()+s.Dealer.Len()+l.byID.len()+len(l.clientDetailsByID) > 0
+		return s.Broker.Len()+s.Dealer.Len()+s.Vacated.Len()+l.byID.len()+len(l.clientDetailsByID) > 0
 	})
 	if len(unused) == 0 {
 		return nil

@@ -19,6 +19,7 @@ import (
 
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testutil"
@@ -132,7 +133,10 @@ func startNode(words ...string) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return node.Start(cfg, slog.New(slog.DiscardHandler))
+
+	// The scripted callees expect their invocations as 1, 2 and so on.
+	overrides := node.Overrides{Worker: func(c *worker.WorkerConfig) { c.NumbersInvocationsFromOne = true }}
+	return node.StartWith(cfg, slog.New(slog.DiscardHandler), node.Options{Overrides: overrides})
 }
 
 // settled waits until all nodes reach each other and have equal routing tables.

@@ -152,9 +152,9 @@ func TestIDS_06_LenientRealmsTakeAnyID(t *testing.T) {
 
 func TestIDS_07_InvocationsAreCountedPerCallee(t *testing.T) {
 	everywhere(t, func(p *place) {
-		a := p.join("A")
-		b := p.join("B")
-		c := p.join("C")
+		a := p.joinAs("A", strictRealm, allRoles)
+		b := p.joinAs("B", strictRealm, allRoles)
+		c := p.joinAs("C", strictRealm, allRoles)
 		b.register(p.uri("b"), `{}`)
 		c.register(p.uri("c"), `{}`)
 		p.settle()

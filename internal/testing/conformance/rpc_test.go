@@ -263,7 +263,7 @@ func TestCAL_12_PVI_09_ResponsesToOtherSessionsInvocations(t *testing.T) {
 			for home := range 3 {
 				c := p.joinOn("C", home)
 				c.send("%s", stolen)
-				c.aborted(violation)
+				c.subscribe(p.uri("topic"), `{}`) // the response shows that the node has handled it
 			}
 		}
 		b.send(`[70,1,{},["mine"]]`)

@@ -97,8 +97,6 @@ var badInputs = []struct {
 	{"PVI-08", false, `[67,1]`},
 	{"PVI-08", false, `[68,1,2,{}]`},
 	{"PVI-08", false, `[69,1,{}]`},
-	{"PVI-09", false, `[70,999,{}]`},
-	{"PVI-09", false, `[8,68,999,{},"a.b"]`},
 	{"PVI-12 HND-01", true, `[32,1,{},"a.b"]`},
 	{"PVI-12 HND-01", true, `[16,1,{},"a.b"]`},
 	{"PVI-12 HND-01", true, `[34,1,1]`},
@@ -115,7 +113,7 @@ var badInputs = []struct {
 
 // Each bad input causes an ABORT and closes the transport, without affecting other sessions on the
 // node.
-func TestPVI_01_PVI_02_PVI_03_PVI_04_PVI_05_PVI_06_PVI_07_PVI_08_PVI_09_PVI_11_PVI_12_PVI_13_PVI_15_PVI_16_PVI_17_MSG_01_MSG_02_MSG_03_MSG_06_HND_01_CAN_12_BadInput(
+func TestPVI_01_PVI_02_PVI_03_PVI_04_PVI_05_PVI_06_PVI_07_PVI_08_PVI_11_PVI_12_PVI_13_PVI_15_PVI_16_PVI_17_MSG_01_MSG_02_MSG_03_MSG_06_HND_01_CAN_12_BadInput(
 	t *testing.T,
 ) {
 	watched(t, func(p *place) {
@@ -133,6 +131,20 @@ func TestPVI_01_PVI_02_PVI_03_PVI_04_PVI_05_PVI_06_PVI_07_PVI_08_PVI_09_PVI_11_P
 	})
 }
 
+func TestPVI_09_ResponseToUnknownInvocation(t *testing.T) {
+	everywhere(t, func(p *place) {
+		for _, response := range []string{`[70,999,{}]`, `[8,68,999,{},"a.b"]`} {
+			strict := p.joinAs("strict", strictRealm, allRoles)
+			strict.send("%s", response)
+			strict.aborted(violation)
+
+			lenient := p.join("lenient")
+			lenient.send("%s", response)
+			lenient.subscribe(p.uri("topic"), `{}`)
+		}
+	})
+}
+
 // Messages that follow a violation are not processed, and the session's entries are removed.
 func TestPVI_17_PVI_18_NothingIsProcessedAfterViolation(t *testing.T) {
 	everywhere(t, func(p *place) {
@@ -144,7 +156,7 @@ func TestPVI_17_PVI_18_NothingIsProcessedAfterViolation(t *testing.T) {
 		a.subscribe(topic, `{}`)
 		b.subscribe(topic, `{}`)
 		p.settle()
-		for _, bad := range []string{`[2,1,{}]`, `[]`, `[70,999,{}]`, `{}`} {
+		for _, bad := range []string{`[2,1,{}]`, `[]`, `[68,1,2,{}]`, `{}`} {
 			for range 3 {
 				s := p.join("S")
 				s.subscribe(topic, `{}`)

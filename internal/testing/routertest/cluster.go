@@ -263,7 +263,7 @@ func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *C
 			random := rand.New(rand.NewPCG(uint64(i)<<8|uint64(w), seed))
 			n.Workers = append(n.Workers, worker.NewWorker(worker.WorkerConfig{
 				Index: w, Count: workers, Node: fmt.Sprint("n", i), Realms: realms, Rand: random.Uint64, Agent: "test",
-				Limits: limits,
+				Limits: limits, NumbersInvocationsFromOne: true,
 			}))
 		}
 		c.Nodes = append(c.Nodes, n)

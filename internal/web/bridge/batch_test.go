@@ -20,7 +20,7 @@ func FuzzBatch(f *testing.F) {
 		f.Add([]byte(body))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		o, err := parseOperation(body, publishPath, "")
+		o, err := parseOperation(body, publishPath, "", false)
 		var elements []json.RawMessage
 		if json.Unmarshal(body, &elements) != nil || elements == nil || len(elements) > maxBatchPublications {
 			return
@@ -29,7 +29,7 @@ func FuzzBatch(f *testing.F) {
 			t.Fatalf("%d elements: got %+v, %v", len(elements), o, err)
 		}
 		for i, element := range elements {
-			alone, err := parseOperation([]byte("["+string(element)+"]"), publishPath, "")
+			alone, err := parseOperation([]byte("["+string(element)+"]"), publishPath, "", false)
 			if err != nil || !reflect.DeepEqual(o.messages[i], alone.messages[0]) {
 				t.Errorf("element %d: got %+v, want %+v, %v", i, o.messages[i], alone, err)
 			}
@@ -48,11 +48,11 @@ func TestArrayItemsRefuseUnknownKeys(t *testing.T) {
 		`"args":[NaN],"kwargs":null,"options":{"eligible_authid":["bob"],"retain":true,"acknowledge":true,"x_own":1}`: "",
 	} {
 		body := `{"topic":"a.b",` + keys + `}`
-		if _, err := parseOperation([]byte(body), publishPath, ""); err != nil &&
+		if _, err := parseOperation([]byte(body), publishPath, "", false); err != nil &&
 			!strings.Contains(err.Error(), "recipient filter") {
 			t.Errorf("%s alone: %v", body, err)
 		}
-		o, err := parseOperation([]byte("["+body+"]"), publishPath, "")
+		o, err := parseOperation([]byte("["+body+"]"), publishPath, "", false)
 		if err != nil {
 			t.Fatal(err)
 		}

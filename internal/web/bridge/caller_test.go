@@ -20,7 +20,7 @@ func TestInterruptedArrayReportsWhatWasSent(t *testing.T) {
 		near, far := net.Pipe()
 		c := newCaller(&sessionConn{Conn: pipe.New(near, nil), maxMessageBytes: 1 << 20}, pool.New(0, pool.FullError{}))
 		defer c.Close()
-		o, err := parseOperation([]byte("["+strings.Repeat(`{"topic":"a.b"},`, 999)+"{}]"), publishPath, "")
+		o, err := parseOperation([]byte("["+strings.Repeat(`{"topic":"a.b"},`, 999)+"{}]"), publishPath, "", false)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -99,20 +100,21 @@ func (l *optionList) requireRetention() {
 }
 
 // limitCallTimeout gives the timeout option its default or reduces it to maxCallTimeout, and
-// returns it.
-func (l *optionList) limitCallTimeout() (time.Duration, error) {
-	timeout := defaultCallTimeout
+// returns it. If isUnlimited is set, there is no default and no maximum, and the result may be 0.
+func (l *optionList) limitCallTimeout(isUnlimited bool) (time.Duration, error) {
+	var timeout time.Duration
 	if t := l.get("timeout"); t != nil {
 		ms, err := strconv.ParseUint(string(t), 10, 32)
 		if err != nil {
 			return 0, badRequestQuoting("options.timeout must be an integer number of milliseconds",
 				", not "+excerptForError(t))
 		}
-		if ms > 0 {
-			timeout = min(time.Duration(ms)*time.Millisecond, maxCallTimeout)
-		}
+		timeout = time.Duration(ms) * time.Millisecond
 	}
 
+	if !isUnlimited {
+		timeout = min(cmp.Or(timeout, defaultCallTimeout), maxCallTimeout)
+	}
 	l.set(newOption("timeout", strconv.FormatInt(timeout.Milliseconds(), 10)))
 	return timeout, nil
 }

@@ -26,6 +26,8 @@ type requestParser struct {
 	uriKey      string // "topic" or "procedure"
 	isBatch     bool
 	traceparent jsonField // the option for the traceparent header, if there is one
+	// hasUnlimitedCalls lets a call last until its HTTP client disconnects.
+	hasUnlimitedCalls bool
 
 	// The elements of an array reuse these fields.
 	options      optionList // those of the current request
@@ -40,12 +42,14 @@ type request struct {
 }
 
 // parseOperation parses the body of a POST request. traceparent may be empty.
-func parseOperation(body []byte, path, traceparent string) (*operation, error) {
+func parseOperation(body []byte, path, traceparent string, hasUnlimitedCalls bool) (*operation, error) {
 	p := requestParser{
 		reader:      jsonReader{unread: body},
 		msgType:     wamp.Call,
 		uriKey:      "procedure",
 		traceparent: traceparentOption(traceparent),
+
+		hasUnlimitedCalls: hasUnlimitedCalls,
 	}
 	if path == publishPath {
 		p.msgType = wamp.Publish
@@ -120,11 +124,15 @@ func (p *requestParser) readMessage(o *operation) ([]byte, error) {
 		p.options.set(acknowledgeOption)
 		p.options.requireRetention()
 	} else {
-		timeout, err := p.options.limitCallTimeout()
+		timeout, err := p.options.limitCallTimeout(p.hasUnlimitedCalls)
 		if err != nil {
 			return nil, err
 		}
-		o.timeout = timeout + time.Second // so that the client gets the router's more specific timeout error
+
+		o.timeout = timeout
+		if timeout != 0 {
+			o.timeout += time.Second // so that the client gets the router's more specific timeout error
+		}
 	}
 
 	p.scratch = p.options.appendJSON(slices.Grow(p.scratch[:0], 64))

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"kleeblatt/internal/base/textfile"
 	"kleeblatt/internal/wamp"
@@ -35,7 +36,7 @@ func FuzzRequest(f *testing.F) {
 		if call {
 			path = callPath
 		}
-		o, err := parseOperation(body, path, "")
+		o, err := parseOperation(body, path, "", false)
 		if err != nil {
 			return
 		}
@@ -66,7 +67,7 @@ func TestRepeatedAndDifferentlySpelledKeys(t *testing.T) {
 		`{"topic":"a","args":[1],"args":null,"options":{"retain":true},"Options":{}}`: `{"acknowledge":true},"a"]`,
 		`{"topic":"a","options":{"x_a":1,"acknowledge":false,"x_a": [ 2, " " ] }}`:    `{"acknowledge":true,"x_a":[2," "]},"a"]`,
 	} {
-		if o, err := parseOperation([]byte(body), publishPath, ""); err != nil {
+		if o, err := parseOperation([]byte(body), publishPath, "", false); err != nil {
 			t.Errorf("the valid body %s was rejected: %v", body, err)
 		} else if got := string(o.messages[0].bytesAfterRequestID); got != want {
 			t.Errorf("%s: got %s, want %s", body, got, want)
@@ -79,7 +80,7 @@ func TestTooManyOptionsAreRefused(t *testing.T) {
 	for i := range 2 * maxOptions {
 		body = fmt.Appendf(body, `"k%d":1,`, i)
 	}
-	_, err := parseOperation(append(body, `"eligible":[1]}}`...), publishPath, "")
+	_, err := parseOperation(append(body, `"eligible":[1]}}`...), publishPath, "", false)
 	if err == nil || !strings.Contains(err.Error(), "too many keys") {
 		t.Errorf("got %v", err)
 	}
@@ -96,7 +97,7 @@ func TestEmptyValues(t *testing.T) {
 		`{"topic":"a.b","args":[1],"kwargs":[]}`:                       `[1]`,
 		`{"topic":"a.b","args":["half a smiley: \ud83d"],"kwargs":[]}`: `["half a smiley: \ud83d"]`,
 	} {
-		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil ||
+		if q, err := parseOperation([]byte(body), publishPath, "", false); err != nil ||
 			string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
 			t.Errorf("parsing the body %s gave %+v (error %v), want the payload %q", body, q, err, want)
 		}
@@ -112,7 +113,7 @@ func TestLenientBodyParsing(t *testing.T) {
 
 		"\ufeff" + `{"topic":"a.b","args":[1]}`: `[1]`,
 	} {
-		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil ||
+		if q, err := parseOperation([]byte(body), publishPath, "", false); err != nil ||
 			string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
 			t.Errorf("parsing the body %s gave %+v (error %v), want the payload %q", body, q, err, want)
 		}
@@ -120,7 +121,7 @@ func TestLenientBodyParsing(t *testing.T) {
 	for _, body := range []string{
 		"{\"topic\":\"a.gr\xfc\xdfe\"}", "{\"topic\":\"a.b\",\"args\":[\"gr\xfc\xdfe\"]}", "{\x00}\x00",
 	} {
-		if q, err := parseOperation([]byte(body), publishPath, ""); err == nil ||
+		if q, err := parseOperation([]byte(body), publishPath, "", false); err == nil ||
 			!strings.Contains(err.Error(), "not valid UTF-8") {
 			t.Errorf("parsing the body %q gave %+v and error %v, want an error about invalid UTF-8", body, q, err)
 		}
@@ -147,7 +148,7 @@ func TestIgnoredKeys(t *testing.T) {
 		},
 		{callPath, `{"procedure":"a","topic":"b","options":{"timeout":5}}`, "topic"},
 	} {
-		op, err := parseOperation([]byte(c.body), c.path, "")
+		op, err := parseOperation([]byte(c.body), c.path, "", false)
 		if err != nil {
 			t.Fatalf("the valid body %s was rejected: %v", c.body, err)
 		}
@@ -162,13 +163,13 @@ func TestMissingRecipientsAreRefused(t *testing.T) {
 		private := `{"topic":"a","options":{"` + key + `": null}}`
 		want := "options." + key + " is null"
 
-		_, err := parseOperation([]byte(private), publishPath, "")
+		_, err := parseOperation([]byte(private), publishPath, "", false)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got the error %v, want %q", private, err, want)
 		}
 
 		valid := `{"topic":"a","options":{"` + key + `":[],"exclude":null}}`
-		batch, err := parseOperation([]byte("["+private+","+valid+"]"), publishPath, "")
+		batch, err := parseOperation([]byte("["+private+","+valid+"]"), publishPath, "", false)
 		if err != nil {
 			t.Fatalf("parse an array with %s: %v", private, err)
 		}
@@ -195,10 +196,36 @@ func TestIneffectiveRecipientFiltersAreRefused(t *testing.T) {
 		`"options":{"eligibleAuthid":null}`:      "options.eligibleAuthid",
 	} {
 		for _, others := range []string{"", strings.Repeat(`"k":1,`, maxReportedKeys)} {
-			_, err := parseOperation([]byte(`{"topic":"a",`+others+keys+`}`), publishPath, "")
+			_, err := parseOperation([]byte(`{"topic":"a",`+others+keys+`}`), publishPath, "", false)
 			if err == nil || !strings.Contains(err.Error(), strconv.Quote(want)) {
 				t.Errorf("%s: got %v", keys, err)
 			}
+		}
+	}
+}
+
+func TestCallTimeouts(t *testing.T) {
+	for _, c := range []struct {
+		options     string
+		isUnlimited bool
+		want        time.Duration
+	}{
+		{`{}`, false, defaultCallTimeout},
+		{`{"timeout":3600000}`, false, maxCallTimeout},
+		{`{}`, true, 0},
+		{`{"timeout":3600000}`, true, time.Hour},
+	} {
+		o, err := parseOperation([]byte(`{"procedure":"a","options":`+c.options+`}`), callPath, "", c.isUnlimited)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		got := time.Duration(parseAsRouter(t, o.msgType, o.messages[0]).Options.Timeout) * time.Millisecond
+		if got != c.want {
+			t.Errorf("%+v: the router gets the timeout %v", c, got)
+		}
+		if (o.timeout == 0) != (c.want == 0) || o.timeout < c.want {
+			t.Errorf("%+v: the bridge waits for %v", c, o.timeout)
 		}
 	}
 }

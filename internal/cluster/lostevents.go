@@ -1,0 +1,162 @@
+package cluster
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/mesh"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/transport/link"
+)
+
+// Only the sender knows which events a link has lost. For realms like Crossbar, it records the
+// peer's subscriptions that they were for, and reports those once it routes to the peer again. The
+// peer then closes their subscribers.
+
+const (
+	lossReportInterval = int64(time.Second)
+	lossReportTimeout  = 5 * time.Minute // a report can wait behind a full window
+)
+
+// lostEvents holds the losses that have not been reported to a peer yet.
+type lostEvents struct {
+	lossRecord
+	isReporting  bool
+	nextReportAt int64
+	matchScratch []*broker.Entry
+}
+
+// lossRecord lists the subscriptions of a peer that have missed events.
+type lossRecord struct {
+	incarnation     gossip.Life // the peer's latest incarnation that has missed any
+	subscriptionIDs map[uint64]struct{}
+	affectsAll      bool // any subscription may have missed events
+}
+
+func (r *lossRecord) isEmpty() bool { return !r.affectsAll && len(r.subscriptionIDs) == 0 }
+
+func (r *lossRecord) add(incarnation gossip.Life, id uint64) {
+	if r.affectsAll || len(r.subscriptionIDs) == wire.MaxLossReportIDs {
+		r.addAll(incarnation)
+		return
+	}
+
+	if r.subscriptionIDs == nil {
+		r.subscriptionIDs = map[uint64]struct{}{}
+	}
+	r.subscriptionIDs[id] = struct{}{}
+	r.incarnation = incarnation
+}
+
+func (r *lossRecord) addAll(incarnation gossip.Life) {
+	*r = lossRecord{incarnation: incarnation, affectsAll: true}
+}
+
+// restore adds an earlier record, whose report has failed.
+func (r *lossRecord) restore(earlier lossRecord) {
+	incarnation := r.incarnation
+	if r.isEmpty() {
+		incarnation = earlier.incarnation
+	}
+
+	if earlier.affectsAll {
+		r.addAll(incarnation)
+	}
+	for id := range earlier.subscriptionIDs {
+		r.add(incarnation, id)
+	}
+}
+
+var _ mesh.EventLossHandler = linkHandler{}
+
+func (h linkHandler) EventLost(head []byte) { h.recordLostEvent(head) }
+
+// recordLostEvent records the peer's subscriptions that match an event. head is the beginning of
+// its frame.
+func (m *Member) recordLostEvent(head []byte) {
+	incarnation := m.hiddenState.routedIncarnation
+	_, _, name, topic, err := wire.ParseDestination(head)
+	if err != nil { // the topic is longer than head
+		m.recordUnknownLosses(incarnation)
+		return
+	}
+
+	realm := m.cluster.realms.Get(wamp.UnsafeString(name))
+	if !closesAfterLoss(realm) {
+		return
+	}
+
+	l := &m.lostEvents
+	l.matchScratch = realm.Cell.Load().Broker.Match(topic, l.matchScratch[:0])
+	for _, e := range l.matchScratch {
+		if e.Nodes.Has(uint8(m.slot)) {
+			l.add(incarnation, e.ID)
+		}
+	}
+	clear(l.matchScratch)
+}
+
+// recordUnknownLosses is called when this node can no longer tell which events the peer misses,
+// usually because it discards the peer's subscriptions.
+func (m *Member) recordUnknownLosses(incarnation gossip.Life) {
+	if slices.ContainsFunc(m.cluster.realms.All(), closesAfterLoss) {
+		m.lostEvents.addAll(incarnation)
+	}
+}
+
+func closesAfterLoss(r *route.Realm) bool { return r != nil && r.LikeCrossbar }
+
+// lossReportDueAt returns when reportLostEvents is due, or 0 if it is not. A report waits until
+// the peer is routed to, because its subscribers would otherwise return too early and miss more.
+func (m *Member) lossReportDueAt() int64 {
+	l := &m.lostEvents
+	if l.isEmpty() || l.isReporting || m.state != gossip.Reachable || m.link.State() != link.Up {
+		return 0
+	}
+	return max(l.nextReportAt, 1)
+}
+
+// reportLostEvents sends the record to the peer, and restores it if no response arrives.
+func (m *Member) reportLostEvents(now int64) {
+	l := &m.lostEvents
+	record := l.lossRecord
+	l.lossRecord = lossRecord{}
+	l.isReporting = true
+	l.nextReportAt = now + lossReportInterval
+
+	body := wire.AppendLossReport(nil, wire.LossReport{
+		Nonce:         record.incarnation.Nonce,
+		Subscriptions: slices.Sorted(maps.Keys(record.subscriptionIDs)),
+	})
+	m.link.Call(wire.RequestLostEvents, body, lossReportTimeout, func(_ []byte, err error) {
+		l.isReporting = false
+		isRefused := errors.Is(err, wire.ErrUnknownRequest) || errors.Is(err, wire.ErrRequestRefused)
+		if err != nil && !isRefused {
+			l.restore(record)
+		}
+	})
+}
+
+func (c *Cluster) serveLostEvents(from string, body []byte, respond func([]byte, bool)) {
+	report, err := wire.ParseLossReport(body)
+	if err != nil {
+		respond(nil, false)
+		return
+	}
+
+	// Sessions outlast a new incarnation of a running node, but not a restart.
+	isAffected := func(l gossip.Life) bool { return l.Nonce == report.Nonce }
+	if isAffected(c.incarnation) || slices.ContainsFunc(c.tableReplication.earlierIncarnations, isAffected) {
+		c.log.Info("a peer has discarded events for this node; realms like Crossbar close the subscribers",
+			"node", from)
+		c.workers.Broadcast(worker.Input{Kind: worker.InEventsLost, Loss: &report})
+	}
+	respond(nil, true)
+}
