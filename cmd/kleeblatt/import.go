@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -33,37 +34,17 @@ func init() { importCommand.run = runImport }
 func runImport(ctx context.Context, args []string, io stdio) error {
 	flags := importCommand.newFlagSet(io)
 	output := flags.String("output", "", "write the result to this new `FILE` instead of standard output")
-	salted := flags.String("salted-secrets", "", "the `KIND` of the secrets of WAMP-CRA users with a salt: "+
-		"key (before Crossbar 25.12) or password; required if the file has such users")
+	salted := addSaltedSecretsFlag(flags)
 
 	args, err := parseFlags(flags, args)
-	options := crossbar.Options{SaltedSecrets: crossbar.SaltedSecrets(*salted), NewSecret: rand.Text}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(args) != 2 || args[0] != "crossbar":
+	}
+	if len(args) != 2 || args[0] != "crossbar" {
 		return usageErrorf("import takes the word crossbar and one FILE")
-	case *salted != "" && options.SaltedSecrets != crossbar.SaltedKeys &&
-		options.SaltedSecrets != crossbar.SaltedPasswords:
-		return usageErrorf("--salted-secrets must be key or password")
 	}
 
-	options.File = args[1]
-	options.Directory, err = filepath.Abs(filepath.Dir(options.File))
-	if err != nil {
-		return err
-	}
-
-	original, err := readCrossbarFile(options.File, io.stdin)
-	if err != nil {
-		return err
-	}
-
-	result, err := crossbar.Import(original, options)
-	if errors.Is(err, crossbar.ErrSaltedSecret) {
-		return usageErrorf("%v. Add --salted-secrets key if your Crossbar is older than 25.12, "+
-			"and otherwise --salted-secrets password", err)
-	}
+	result, err := importCrossbar(args[1], *salted, io.stdin)
 	if err != nil {
 		return err
 	}
@@ -72,6 +53,37 @@ func runImport(ctx context.Context, args []string, io stdio) error {
 		return err
 	}
 	return reportImport(io, result)
+}
+
+func addSaltedSecretsFlag(flags *flag.FlagSet) *string {
+	return flags.String("salted-secrets", "", "the `KIND` of the secrets of WAMP-CRA users with a salt: "+
+		"key (before Crossbar 25.12) or password; required if the file has such users")
+}
+
+// importCrossbar reads and translates a file. salted is the value of --salted-secrets.
+func importCrossbar(file, salted string, stdin io.Reader) (*crossbar.Result, error) {
+	kind := crossbar.SaltedSecrets(salted)
+	if kind != "" && kind != crossbar.SaltedKeys && kind != crossbar.SaltedPasswords {
+		return nil, usageErrorf("--salted-secrets must be key or password")
+	}
+
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		return nil, err
+	}
+
+	original, err := readCrossbarFile(file, stdin)
+	if err != nil {
+		return nil, err
+	}
+
+	result, err := crossbar.Import(original,
+		crossbar.Options{File: file, Directory: dir, SaltedSecrets: kind, NewSecret: rand.Text})
+	if errors.Is(err, crossbar.ErrSaltedSecret) {
+		return nil, usageErrorf("%v. Add --salted-secrets key if your Crossbar is older than 25.12, "+
+			"and otherwise --salted-secrets password", err)
+	}
+	return result, err
 }
 
 // readCrossbarFile reads at most one byte more than crossbar.Import accepts.

@@ -18,7 +18,7 @@ import (
 
 var initCommand = &command{
 	name:         "init",
-	argsSynopsis: "DIR [--containers] [--nodes IP,IP,IP] [--domain NAME] [--proxy IP] [--backend URL] [--postgres]",
+	argsSynopsis: "DIR [--containers] [--crossbar FILE] [--nodes IP,IP,IP] [--domain NAME] [--proxy IP] [flags]",
 	summary:      "write a secured cluster's configuration, secrets and proxy set-up",
 	help: `
 init writes kleeblatt.yaml with a backend user, token logins and rules that deny by default. It also writes a file
@@ -29,6 +29,9 @@ all nodes need the same secrets. If kleeblatt.yaml exists, init adds no files fo
 in which a power cut has left empty files.
 
 Two set-ups, such as production and staging, can share a machine and one nginx if their domains and ports differ.
+
+With --crossbar, the logins, rules and listeners come from Crossbar's configuration, as with kleeblatt import, and
+nginx takes over Crossbar's ports and paths. The exit status is 3 if the import is partial.
 
 With --containers, init writes one configuration without secrets, a private .env, a Compose file with nginx, and a
 Kubernetes Deployment. It adds .env to .gitignore. One directory cannot hold both kinds of set-up.
@@ -41,6 +44,8 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	var o scaffold.Options
 	fs := initCommand.newFlagSet(io)
 	containers := fs.Bool("containers", false, "write a set-up for Docker Compose and Kubernetes")
+	crossbarFile := fs.String("crossbar", "", "take the logins, rules and listeners from this `FILE` of Crossbar")
+	salted := addSaltedSecretsFlag(fs)
 	hosts := fs.String("nodes", "127.0.0.1,127.0.0.1,127.0.0.1",
 		"private IP `ADDRESSES` of the nodes, separated by commas")
 	proxies := fs.String("proxy", "",
@@ -60,6 +65,13 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	}
 	if len(args) != 1 || args[0] == "" {
 		return usageErrorf("specify one DIR")
+	}
+
+	if *crossbarFile != "" && (*containers || o.Postgres || o.Backend != "") {
+		return usageErrorf("--crossbar cannot be combined with --containers, --backend or --postgres")
+	}
+	if *crossbarFile == "" && *salted != "" {
+		return usageErrorf("--salted-secrets applies only to --crossbar")
 	}
 
 	o.Hosts, err = parseAddresses("--nodes", *hosts)
@@ -84,6 +96,10 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	}
 	o.DirName = filepath.Base(absoluteDir)
 
+	if *crossbarFile != "" {
+		return initFromCrossbar(io, dir, o, *crossbarFile, *salted)
+	}
+
 	setup, err := scaffold.New(o)
 	if err != nil {
 		return &usageError{err.Error()}
@@ -105,7 +121,8 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	fmt.Fprintf(io.stdout, "\nFor development, run three nodes in one terminal:\n  kleeblatt demo --config %s\n",
 		scaffold.ConfigFile)
 	if !o.HasConfig {
-		printDeploymentSteps(io.stdout, setup.Nodes, o.Domain)
+		fmt.Fprint(io.stdout, "\nOr start each node by itself:\n")
+		printDeploymentSteps(io.stdout, setup.Nodes, o.Domain, o.Domain != scaffold.LocalDomain)
 		printBackendSteps(io.stdout, setup.Nodes[0], o.Backend)
 		return nil
 	}
@@ -174,8 +191,7 @@ const (
 `
 )
 
-func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
-	fmt.Fprint(w, "\nOr start each node by itself:\n")
+func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string, needsCertificate bool) {
 	for _, n := range nodes {
 		fmt.Fprintf(w, "  %s\n", n.Command())
 	}
@@ -198,7 +214,7 @@ func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
 
 	nginxFile := "/etc/nginx/conf.d/kleeblatt-" + domain + ".conf"
 	fmt.Fprintf(w, "\nPut nginx in front and raise its connection limits, as root:\n"+nginxCommands, nginxFile)
-	if domain != scaffold.LocalDomain {
+	if needsCertificate {
 		fmt.Fprintf(w, "  certbot --nginx -d %s\n", domain)
 		fmt.Fprintf(w, "  sed -i 's/443 ssl;/443 ssl http2;/' %s && nginx -s reload\n", nginxFile)
 	}

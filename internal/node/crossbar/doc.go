@@ -8,6 +8,8 @@
 // of Crossbar that this package assumes is that of release 26.10. The differential test in the
 // directory differential checks it against a running Crossbar.
 //
+// kleeblatt init builds a cluster from the result and its list of listeners (cluster.go).
+//
 // A mistake that stops Crossbar from starting is an error here too if it concerns logins or
 // permissions, because any guess could grant too much. Notes and errors never contain secrets.
 //

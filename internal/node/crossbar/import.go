@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"kleeblatt/internal/node/config"
 )
@@ -55,6 +56,10 @@ func (n Note) String() string {
 type Result struct {
 	YAML  []byte // the commented configuration, which contains secrets
 	Notes []Note // the notes that need action and then the remarks, each in the order of the original
+
+	Listeners    []Listener
+	Cert, Key    string        // the files for the listeners with TLS
+	PingInterval time.Duration // 0 for the default
 }
 
 // Complete reports whether no note needs action.
@@ -112,6 +117,7 @@ func Import(data []byte, options Options) (*Result, error) {
 	slices.SortStableFunc(t.notes, compareNotes)
 
 	result := &Result{YAML: t.render(access, secret.formatYAML), Notes: t.notes}
+	t.describeListeners(result, access)
 	if len(result.YAML) > maxOutputBytes {
 		return nil, fmt.Errorf(
 			"%s: the result would be larger than the %d MiB that a node reads: move the users to an authenticator",

@@ -17,8 +17,9 @@ type listener struct {
 	definedAt *configValue
 	name      string
 	endpoint
-	path   string // the WebSocket path; "" for a listener that accepts only RawSocket
-	logins []loginSource
+	path                string // the WebSocket path; "" for a listener that accepts only RawSocket
+	logins              []loginSource
+	hasRawSocketClients bool // the original serves RawSocket at this address
 	// definitionsByLogin holds the places that define each login, which are several if services
 	// share the listener.
 	definitionsByLogin map[login][]*configValue
@@ -140,6 +141,7 @@ func (l *listener) matchesServicePath(s *wampService) bool {
 // has all of its logins.
 func (r *transportReader) assignServiceToListener(s *wampService, main *listener) {
 	if includesLogins(main.logins, s.logins) {
+		main.hasRawSocketClients = main.hasRawSocketClients || s.path == ""
 		for _, x := range s.logins {
 			main.definitionsByLogin[x.login] = append(main.definitionsByLogin[x.login], x.definedAt)
 		}

@@ -188,8 +188,7 @@ func (w *yamlWriter) writeSettings() {
 		w.writeLine("admin: %s:%d  # a listener has the default port", loopbackHost, s.adminPort)
 	}
 
-	w.startSection("A single node. For a cluster, set gossip, join and cluster_key_file.")
-	w.writeLine("gossip: off")
+	w.writeLine("%s", singleNodeSettings)
 }
 
 func (w *yamlWriter) writeAnonymous() {

@@ -3,7 +3,9 @@
 // docs/start/production.md describes the result. The set-up for containers has the same logins,
 // rules and proxy, with a Compose file and a Deployment from the directory containers.
 //
-//	Options ─▶ New or NewForContainers ─▶ Setup{Nodes, Files} ─▶ Setup.Write
+// NewFromCrossbar takes the logins, rules and listeners from an imported configuration instead.
+//
+//	Options ─▶ New, NewForContainers or NewFromCrossbar ─▶ Setup{Nodes, Files} ─▶ Setup.Write
 //
 // The files kleeblatt.yaml and nginx.conf in this directory are the templates. The latter is also
 // the example of docs/operate/reverse-proxies.md, which the tests in internal/testing/e2e/proxies

@@ -21,7 +21,7 @@ const maxNginxLabelBytes = 46 - len("kleeblatt") - len("__last_tried")
 var (
 	// nginxNamePattern matches the upstream, its zone and the variables of the template. The named
 	// locations are local to their server block.
-	nginxNamePattern = regexp.MustCompile(`(upstream |zone |http://|\$)kleeblatt`)
+	nginxNamePattern = regexp.MustCompile(`(upstream |zone |https?://|\$)kleeblatt`)
 	notAlphanumeric  = regexp.MustCompile(`[^a-z0-9]`)
 )
 

@@ -17,6 +17,8 @@ import (
 // ConfigFile is the name of the configuration that all nodes share.
 const ConfigFile = "kleeblatt.yaml"
 
+const nginxFile = "nginx.conf"
+
 // gossipPortStep is the distance between the gossip ports of nodes on one machine, as in kleeblatt
 // demo.
 const gossipPortStep = 10
@@ -33,7 +35,9 @@ const machineConfigHeader = `# All nodes share this file. Each node's own file i
 %s
 #
 # After a change, copy it to all nodes, and run: kleeblatt reload --all --admin %s
+`
 
+const machineRealms = `
 realms:
   realm1: {retain_for: 30d}                 # the lifetime of retained events`
 
@@ -49,7 +53,7 @@ const nodeTemplate = `# The settings of one node, which override the included on
 include: %s
 name: %s
 data: data/%s
-listen: [%q]
+listen: [%s]
 gossip: %q
 admin: %s
 `
@@ -93,6 +97,8 @@ type Node struct {
 	Name                  string // unique among the set-ups of different domains, as in n1.app.example
 	ShortName             string // the name of its file and data directory, as in n1
 	Client, Gossip, Admin netip.AddrPort
+
+	listen []string // the entries of listen
 }
 
 // URL returns the node's WebSocket URL.
@@ -116,6 +122,9 @@ type Setup struct {
 	Nodes []Node
 	Files []File // each directory precedes its files
 
+	// Unproxied lists the imported listeners whose clients must connect to the nodes directly.
+	Unproxied []UnproxiedListener
+
 	isForContainers bool
 }
 
@@ -123,39 +132,55 @@ var domainPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?
 
 // New plans a set-up for machines with fresh secrets.
 func New(o Options) (Setup, error) {
-	if err := o.checkNames(); err != nil {
-		return Setup{}, err
-	}
-
-	if len(o.Proxies) == 0 {
-		o.Proxies = o.Hosts
-	}
-	for _, a := range slices.Concat(o.Hosts, o.Proxies) {
-		if a.IsUnspecified() || a.IsMulticast() || a.Zone() != "" {
-			return Setup{}, fmt.Errorf("%q is not the address of one machine: use an address such as 10.0.0.1", a)
-		}
-	}
-
-	nodes, err := placeNodes(o)
+	nodes, err := o.planNodes()
 	if err != nil {
 		return Setup{}, err
 	}
+	for i, n := range nodes {
+		nodes[i].listen = []string{n.URL()}
+	}
 
+	header := fmt.Sprintf(machineConfigHeader, renderCommands(nodes), nodes[0].Name) + machineRealms
+	shared := []File{
+		{ConfigFile, 0o644, renderConfig(header, o.renderClusterSettings(nodes), o)},
+		{nginxFile, 0o644, o.qualifyNginxNames(renderNginx(clientAddresses(nodes), o.Domain))},
+	}
+	return Setup{Nodes: nodes, Files: o.machineFiles(nodes, shared)}, nil
+}
+
+// planNodes checks the options, and returns the nodes without their listeners.
+func (o Options) planNodes() ([]Node, error) {
+	if err := o.checkNames(); err != nil {
+		return nil, err
+	}
+
+	for _, a := range slices.Concat(o.Hosts, o.Proxies) {
+		if a.IsUnspecified() || a.IsMulticast() || a.Zone() != "" {
+			return nil, fmt.Errorf("%q is not the address of one machine: use an address such as 10.0.0.1", a)
+		}
+	}
+	return placeNodes(o)
+}
+
+func (o Options) proxies() []netip.Addr {
+	if len(o.Proxies) == 0 {
+		return o.Hosts
+	}
+	return o.Proxies
+}
+
+// machineFiles adds the nodes' own files, the secrets and the data directories to the shared files.
+func (o Options) machineFiles(nodes []Node, shared []File) (files []File) {
 	const ignoreAll = "*\n"
-	var files []File
 	if !o.HasConfig {
 		for _, n := range nodes {
-			text := fmt.Sprintf(nodeTemplate, ConfigFile, n.Name, n.ShortName, n.URL(), n.Gossip, n.Admin)
+			text := fmt.Sprintf(nodeTemplate, ConfigFile, n.Name, n.ShortName, quoteAll(n.listen), n.Gossip, n.Admin)
 			files = append(files, File{n.ConfigFile(), 0o644, text})
 		}
 	}
 
-	files = append(files,
-		File{ConfigFile, 0o644, renderMachineConfig(nodes, o)},
-		File{"nginx.conf", 0o644, o.qualifyNginxNames(renderNginx(clientAddresses(nodes), o.Domain))},
-		File{"secrets", fs.ModeDir | 0o700, ""},
-		File{"secrets/.gitignore", 0o600, ignoreAll},
-	)
+	files = append(files, shared...)
+	files = append(files, File{"secrets", fs.ModeDir | 0o700, ""}, File{"secrets/.gitignore", 0o600, ignoreAll})
 
 	// A secret has no final newline, so an application reads the same one whether it trims the file
 	// or not.
@@ -167,7 +192,7 @@ func New(o Options) (Setup, error) {
 	for _, n := range nodes {
 		files = append(files, File{"data/" + n.ShortName, fs.ModeDir | 0o700, ""})
 	}
-	return Setup{Nodes: nodes, Files: files}, nil
+	return files
 }
 
 func (o Options) checkNames() error {
@@ -229,10 +254,7 @@ func placeNodes(o Options) ([]Node, error) {
 				o.Hosts[0], host)
 		}
 
-		machine := host
-		if host.IsLoopback() {
-			machine = netip.Addr{}
-		}
+		machine := machineOf(host)
 		k := nodesOnHost[machine]
 		nodesOnHost[machine]++
 
@@ -258,19 +280,41 @@ func placeNodes(o Options) ([]Node, error) {
 	return nodes, nil
 }
 
-func renderMachineConfig(nodes []Node, o Options) string {
-	var commands, seeds, trusted []string
+// machineOf returns an address that is equal for all nodes on one machine.
+func machineOf(host netip.Addr) netip.Addr {
+	if host.IsLoopback() {
+		return netip.Addr{}
+	}
+	return host
+}
+
+// renderCommands returns the commands that start the nodes, as a comment.
+func renderCommands(nodes []Node) string {
+	var commands []string
 	for _, n := range nodes {
 		commands = append(commands, "#   "+n.Command())
-		seeds = append(seeds, strconv.Quote(n.Gossip.String()))
 	}
-	for _, a := range slices.Compact(slices.SortedFunc(slices.Values(o.Proxies), netip.Addr.Compare)) {
-		trusted = append(trusted, strconv.Quote(a.String()))
-	}
+	return strings.Join(commands, "\n")
+}
 
-	header := fmt.Sprintf(machineConfigHeader, strings.Join(commands, "\n"), nodes[0].Name)
-	clusterSettings := fmt.Sprintf(machineClusterSettings, strings.Join(seeds, ", "), strings.Join(trusted, ", "))
-	return renderConfig(header, clusterSettings, o)
+func (o Options) renderClusterSettings(nodes []Node) string {
+	var seeds, trusted []string
+	for _, n := range nodes {
+		seeds = append(seeds, n.Gossip.String())
+	}
+	for _, a := range slices.Compact(slices.SortedFunc(slices.Values(o.proxies()), netip.Addr.Compare)) {
+		trusted = append(trusted, a.String())
+	}
+	return fmt.Sprintf(machineClusterSettings, quoteAll(seeds), quoteAll(trusted))
+}
+
+// quoteAll returns the items of a YAML list.
+func quoteAll(items []string) string {
+	var quoted []string
+	for _, item := range items {
+		quoted = append(quoted, strconv.Quote(item))
+	}
+	return strings.Join(quoted, ", ")
 }
 
 // renderConfig adds the logins and rules, which are the same for machines and containers.

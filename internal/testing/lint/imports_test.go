@@ -83,7 +83,7 @@ var mayImport = map[string][]string{
 		"internal/auth", "internal/cluster/strangers", "internal/ops/alarm", "internal/wamp", "internal/wamp/codec",
 		"internal/web/pipe",
 	},
-	"internal/node/scaffold": {"internal/base/boltfile", "gossip/swim"},
+	"internal/node/scaffold": {"internal/base/boltfile", "gossip/swim", "internal/node/crossbar"},
 	"internal/node/crossbar": {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
 	// swim: validates node names and seeds
 	"internal/node/config": {
@@ -296,7 +296,7 @@ var testsMayImport = map[string][]string{
 	// auth: the client side of each method; admin: the node's counters
 	"internal/testing/conformance": {
 		"internal/node", "internal/node/config", "internal/client", "internal/wamp/codec", "internal/wamp",
-		"internal/auth", "internal/ops/admin",
+		"internal/auth", "internal/ops/admin", "internal/router/worker",
 	},
 	"internal/testing/reference": {"internal/node/config"},
 	"internal/client/bench":      {"internal/node", "internal/node/config"}, // real routers in process
