@@ -90,6 +90,16 @@ const tests = {
       await until(() => statuses.includes("offline"), "the testament");
     },
 
+    async "typing indicator"() {
+      const [session, input] = [await connect(), {}];
+      const {logged, value: room} = await run("build/presence.md", "A typing indicator", {session, input}, "room");
+
+      input.oninput();
+      await until(() => logged.at(-1)?.[0][0] === session.details.authid, "the typist");
+      await until(() => logged.at(-1)[0].length === 0, "the end of the typing");
+      await room.leave();
+    },
+
     async calls() {
       await expectOutput(await run("build/calls.md", "Remote procedure calls"), [5]);
       const session = await connect();
