@@ -23,9 +23,9 @@ var explainCommand = &command{
 	argsSynopsis: "[--url URL… | --admin NODE] [--realm REALM] [--user NAME | --session ID] [-o text|json] URI",
 	summary:      "show how a URI is routed, or why it does not work for a client",
 	help: `
-explain shows how a node would route the URI: the matching subscriptions, the local sessions and other nodes that
-hold them, the candidate callees in order of preference, what each role may do with the URI in this realm, and
-the state of the other nodes. It does not publish to the URI or call it.
+explain shows how a node would route the URI: the matching subscriptions, the sessions that hold them on each node,
+the candidate callees in order of preference, what each role may do with the URI in this realm, and the
+state of the other nodes. It does not publish to the URI or call it.
 
 By default, explain logs in as a client. With --admin or --token-file, it uses the admin API instead, and also
 shows the topic's member count, history size and retained event.
@@ -102,6 +102,10 @@ type routeTarget struct {
 
 	Abandoned int  `json:"abandoned"`
 	Skipped   bool `json:"skipped"`
+
+	// the subscribers that a node has reported; nil if it has not responded
+	Sessions []routeTarget `json:"sessions"`
+	Total    int           `json:"sessions_total"`
 }
 
 func runExplain(ctx context.Context, args []string, io stdio) error {
@@ -191,14 +195,12 @@ func printExplanation(out io.Writer, e *explainResult) error {
 	for i := range e.Publication {
 		s := &e.Publication[i]
 		fmt.Fprintf(w, "  %s %s, subscription %d\n", s.Match, quotePattern(s.Topic), s.Subscription)
-		for j := range s.Sessions {
-			fmt.Fprintf(w, "    %s\t%s\n", e.Node, s.Sessions[j].describeSession())
-		}
-		if more := s.Total - len(s.Sessions); more > 0 {
-			fmt.Fprintf(w, "    %s\tand %d more sessions\n", e.Node, more)
-		}
+		printSubscribers(w, e.Node, s.Sessions, s.Total)
 		for _, n := range s.Nodes {
-			fmt.Fprintf(w, "    %s\tits subscribers, %s\n", n.Node, n.describeReachability())
+			printSubscribers(w, n.Node, n.Sessions, n.Total)
+			if n.Sessions == nil {
+				fmt.Fprintf(w, "    %s\tits subscribers, %s\n", n.Node, n.describeReachability())
+			}
 		}
 	}
 
@@ -238,6 +240,15 @@ func printExplanation(out io.Writer, e *explainResult) error {
 	}
 
 	return w.Flush()
+}
+
+func printSubscribers(w io.Writer, node string, sessions []routeTarget, total int) {
+	for i := range sessions {
+		fmt.Fprintf(w, "    %s\t%s\n", node, sessions[i].describeSession())
+	}
+	if more := total - len(sessions); more > 0 {
+		fmt.Fprintf(w, "    %s\tand %d more sessions\n", node, more)
+	}
 }
 
 func (t *routeTarget) describeSession() string {

@@ -15,6 +15,7 @@ import (
 	"text/tabwriter"
 
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/wamp"
 )
 
 // explainViaAdminAPI prints how a URI is routed, and the presence members, history and retained
@@ -34,7 +35,10 @@ func explainViaAdminAPI(ctx context.Context, io stdio, node adminAPIFlags, realm
 		return err
 	}
 
-	topic, err := n.request(ctx, http.MethodGet, "/topic", query)
+	var topic []byte
+	if wamp.ValidURI([]byte(uri), wamp.Exact, false) { // a pattern has no state of its own
+		topic, err = n.request(ctx, http.MethodGet, "/topic", query)
+	}
 	// Nodes up to release 0.3 have no /topic endpoint.
 	if _, isUnknown := errors.AsType[noRouteError](err); err != nil && !isUnknown {
 		return err

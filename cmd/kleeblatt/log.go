@@ -2,16 +2,14 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
-	"unicode"
-	"unicode/utf8"
 
+	"kleeblatt/internal/base/printable"
 	"kleeblatt/internal/node/config"
 )
 
@@ -79,7 +77,7 @@ func (h *textLogHandler) Handle(_ context.Context, r slog.Record) error {
 	for range max(1, 6-len(level)) {
 		b = append(b, ' ')
 	}
-	b = appendEscapedText(b, r.Message)
+	b = printable.AppendEscaped(b, r.Message, "\n\t")
 
 	n := len(b)
 	for _, a := range h.attrs {
@@ -110,26 +108,7 @@ func appendAttr(b []byte, prefix string, a slog.Attr) []byte {
 	}
 
 	b = append(append(append(append(b, ' '), prefix...), a.Key...), '=')
-	text := v.String()
-	needsQuotes := strings.ContainsFunc(text, func(r rune) bool { return r == ' ' || r == '"' || !unicode.IsPrint(r) })
-	if needsQuotes || text == "" {
-		return strconv.AppendQuote(b, text)
-	}
-	return append(b, text...)
-}
-
-// appendEscapedText appends text with its non-printable characters escaped, except for newlines and
-// tabs.
-func appendEscapedText(b []byte, text string) []byte {
-	for _, r := range text {
-		if r == '\n' || r == '\t' || unicode.IsPrint(r) {
-			b = utf8.AppendRune(b, r)
-			continue
-		}
-		q := strconv.QuoteRune(r)
-		b = append(b, q[1:len(q)-1]...)
-	}
-	return b
+	return append(b, cmp.Or(printable.Word(v.String()), `""`)...)
 }
 
 // WithAttrs implements slog.Handler.

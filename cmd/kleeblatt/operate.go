@@ -15,8 +15,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode"
 
+	"kleeblatt/internal/base/printable"
 	"kleeblatt/internal/ops/admin"
 )
 
@@ -238,8 +238,8 @@ func printSessions(io stdio, s *admin.Sessions, searchWords []string) error {
 // escapeNonGraphic makes a client's text safe for a terminal. It escapes characters that would move
 // the cursor or reverse the text direction.
 func escapeNonGraphic(text string) string {
-	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsGraphic(r) }) {
-		return strconv.QuoteToGraphic(text)
+	if !printable.All(text) {
+		return printable.Quoted(text)
 	}
 	return text
 }

@@ -16,8 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
+	"kleeblatt/internal/base/printable"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/router/tail"
 )
@@ -161,9 +161,7 @@ func (p *tailPrinter) print(lines []admin.TailLine) error {
 func (p *tailPrinter) format(text *bytes.Buffer, l *admin.TailLine) {
 	text.WriteString(l.Time.Local().Format("15:04:05.000"))
 	for i, cell := range [...]string{l.Node, l.Kind, l.Realm, l.AuthID, l.URI} {
-		if strings.ContainsFunc(cell, func(r rune) bool { return r == ' ' || r == '"' || !unicode.IsPrint(r) }) {
-			cell = strconv.Quote(cell)
-		}
+		cell = printable.Word(cell)
 		p.widths[i] = max(p.widths[i], min(len(cell), widestTailColumn))
 		fmt.Fprintf(text, "  %-*s", p.widths[i], cmp.Or(cell, "-"))
 	}
@@ -176,12 +174,6 @@ func (p *tailPrinter) format(text *bytes.Buffer, l *admin.TailLine) {
 		outcome += " -> " + l.Result
 	}
 
-	for _, r := range outcome {
-		if unicode.IsGraphic(r) {
-			text.WriteRune(r)
-		} else { // a line break would let a client forge a line
-			text.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
+	text.Write(printable.AppendEscaped(nil, outcome, "")) // a line break would let a client forge a line
 	text.WriteByte('\n')
 }

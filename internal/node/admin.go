@@ -148,9 +148,10 @@ func (o adminOperator) EndSession(session uint64, reason string) error {
 }
 
 // Explain implements admin.Source. It returns the same result as the procedure
-// kleeblatt.cluster.explain.
+// kleeblatt.cluster.explain. It also accepts a prefix or wildcard pattern, which is routed like a
+// URI that has nothing in its open places.
 func (n *Node) Explain(realm, uri string) ([]byte, error) {
-	if len(uri) > wamp.MaxURIBytes || !wamp.ValidURI([]byte(uri), wamp.Exact, false) {
+	if len(uri) > wamp.MaxURIBytes || !wamp.ValidURI([]byte(uri), wamp.Wildcard, false) {
 		return nil, errors.New("invalid URI: use dot-separated components, such as com.example.greeting")
 	}
 

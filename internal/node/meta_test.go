@@ -128,7 +128,7 @@ func TestBarrierProcedure(t *testing.T) {
 }
 
 // TestExplain checks that every node lists the receivers of a URI: its own subscribers on all
-// workers, the other nodes by name, and the callee.
+// workers, the other nodes with their subscribers, and the callee.
 func TestExplain(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	var subs []*client
@@ -144,8 +144,8 @@ func TestExplain(t *testing.T) {
 		args, _ := join(t, n).ask("kleeblatt.cluster.explain", "t.explain")
 		text := fmt.Sprint(args)
 		for j, c := range subs {
-			if strings.Contains(text, fmt.Sprint(c.id)) != (j%3 == i) {
-				t.Errorf("%s: session %d of %s in %s", n.name, c.id, nodes[j%3].name, text)
+			if !strings.Contains(text, fmt.Sprint(c.id)) {
+				t.Errorf("the result of %s lacks session %d of %s: %s", n.name, c.id, nodes[j%3].name, text)
 			}
 		}
 		for _, want := range []string{

@@ -39,7 +39,7 @@ func TestExplainForOperators(t *testing.T) {
 	if err != nil || !strings.HasPrefix(string(answer), `{"uri":"com.example.x","realm":"realm1","node":"n1"`) {
 		t.Errorf("explaining com.example.x gave %s (error %v), want its URI, realm1 and n1 first", answer, err)
 	}
-	for _, c := range [][2]string{{"nowhere", "com.x"}, {"realm1", "two words"}, {"realm1", ""}} {
+	for _, c := range [][2]string{{"nowhere", "com.x"}, {"realm1", "two words"}} {
 		if answer, err := n.Explain(c[0], c[1]); err == nil {
 			t.Errorf("explaining the invalid realm or URI %q gave %s, want an error", c, answer)
 		}

@@ -1,9 +1,10 @@
 package wamp
 
 import (
-	"strconv"
 	"unicode/utf8"
 	"unsafe"
+
+	"kleeblatt/internal/base/printable"
 )
 
 // maxQuotedBytes is the maximum number of bytes of client-supplied text that AppendQuoted includes.
@@ -26,7 +27,7 @@ func AppendQuoted(dst, b []byte) []byte {
 		}
 	}
 
-	dst = strconv.AppendQuote(dst, unsafe.String(unsafe.SliceData(b), len(b)))
+	dst = printable.AppendQuoted(dst, unsafe.String(unsafe.SliceData(b), len(b)))
 	if truncated {
 		dst = append(dst, "…"...)
 	}

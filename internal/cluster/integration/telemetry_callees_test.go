@@ -167,7 +167,8 @@ func TestCalleeThresholds(t *testing.T) {
 			p.ByCallee[i].ID = uint64(i + 1)
 		}
 		encoded, _ := json.Marshal(traffic.Report{Procedures: []traffic.ProcedureRow{p}})
-		v := telemetry.MergeTrafficReports([]telemetry.NodeReport{{EncodedReport: encoded}}, 10, time.Time{})
+		v := telemetry.MergeTrafficReports([]telemetry.NodeReport{{EncodedReport: encoded}}, traffic.Query{Limit: 10},
+			time.Time{})
 		if len(v.Findings) != min(len(c.want), 1) || (c.want != "" && !strings.Contains(v.Findings[0].Text, c.want)) {
 			t.Errorf("%s: %+v, want %q", c.name, v.Findings, c.want)
 		}

@@ -15,6 +15,7 @@ import (
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/transport"
 	"kleeblatt/transport/link"
 )
@@ -32,7 +33,7 @@ func sampleTraffic(w *simtest.World, q traffic.Query) (admin.Traffic, time.Durat
 			w.T.Fatal("the request has not ended")
 		}
 	}
-	return telemetry.MergeTrafficReports(reports, q.Limit, time.Time{}), time.Duration(w.Now - began)
+	return telemetry.MergeTrafficReports(reports, q, time.Time{}), time.Duration(w.Now - began)
 }
 
 // respond answers a callee's invocations. reply is a format for the request id.
@@ -330,7 +331,8 @@ func TestFindingThresholds(t *testing.T) {
 		},
 	} {
 		encoded, _ := json.Marshal(c.report)
-		found := telemetry.MergeTrafficReports([]telemetry.NodeReport{{EncodedReport: encoded}}, 10,
+		found := telemetry.MergeTrafficReports([]telemetry.NodeReport{{EncodedReport: encoded}},
+			traffic.Query{Limit: 10},
 			time.Time{}).Findings
 		if len(found) != min(len(c.want), 1) || (c.want != "" && !strings.Contains(found[0].Text, c.want)) {
 			t.Errorf("%s: %+v, want %q", c.name, found, c.want)
@@ -341,9 +343,37 @@ func TestFindingThresholds(t *testing.T) {
 func TestWindowCoversAllNodes(t *testing.T) {
 	v := telemetry.MergeTrafficReports([]telemetry.NodeReport{
 		{EncodedReport: []byte(`{"seconds":26}`)}, {MissingReason: "frozen"}, {EncodedReport: []byte(`{"seconds":11}`)},
-	}, 1, time.Time{})
+	}, traffic.Query{Limit: 1}, time.Time{})
 	if v.ShortestWindowSeconds != 11 || v.WindowSeconds != 26 {
 		t.Errorf("merging the reports gave %+v, want windows from 11 to 26 seconds", v)
+	}
+}
+
+// A node of release 0.12 ignores the selection, and sends its top rows.
+func TestSelectionCoversOlderNodes(t *testing.T) {
+	older := telemetry.NodeReport{Node: "n1", EncodedReport: []byte(`{"more_topics":true,"topics":[
+		{"realm":"r","uri":"a.b","publications":1},{"realm":"r","uri":"a.c","publications":2},{"realm":"r","uri":"x.c","publications":4}]}`)}
+	for want, q := range map[string]traffic.Query{
+		"x.c 4 false, a.c 2 false": {Search: "R .C"},
+		"a.b 1 false":              {URI: "a.b"},
+		"a. 3 true":                {URI: "a.", Match: wamp.Prefix},
+		".c 6 true":                {URI: ".c", Match: wamp.Wildcard},
+		" 7 true":                  {Match: wamp.Prefix},
+		"":                         {URI: "a.d"},
+	} {
+		q.Limit = 10
+		v := telemetry.MergeTrafficReports([]telemetry.NodeReport{older}, q, time.Time{})
+
+		var rows []string
+		for _, x := range v.Topics {
+			rows = append(rows, fmt.Sprint(x.URI, " ", x.Publications, " ", x.Estimated))
+		}
+		if got := strings.Join(rows, ", "); got != want {
+			t.Errorf("%+v selects %q, want %q", q, got, want)
+		}
+		if !v.MoreTopics {
+			t.Errorf("the result of %+v does not report that topics may be missing", q)
+		}
 	}
 }
 

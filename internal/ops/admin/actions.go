@@ -38,6 +38,11 @@ type SessionQuery struct {
 	// search terms, each of which must occur in one of the session's fields, ignoring case
 	Words []string `json:"words"`
 	Most  int      `json:"most"` // the maximum number of results
+
+	// Nodes of release 0.12 ignore the following fields.
+
+	Node  string `json:"node,omitempty"`  // the sessions' node; "" for all
+	Realm string `json:"realm,omitempty"` // the sessions' realm; "" for all
 }
 
 // Session describes an open session for operators. Fields that come from clients may contain any
@@ -55,9 +60,12 @@ type Session struct {
 	Queue     int       `json:"queue"` // the number of queued bytes that the client has not read yet
 }
 
-// Has reports whether s matches the query, that is, whether each search term occurs in one of the
-// session's fields.
+// Has reports whether s matches the query, that is, whether it has the node and realm, and each
+// search term occurs in one of its fields.
 func (q *SessionQuery) Has(s *Session) bool {
+	if (q.Node != "" && s.Node != q.Node) || (q.Realm != "" && s.Realm != q.Realm) {
+		return false
+	}
 	if len(q.Words) == 0 {
 		return true
 	}
@@ -165,6 +173,8 @@ func (h *handler) serveSessionSearch(w http.ResponseWriter, r *http.Request) {
 	found, err := h.operator.SearchSessions(SessionQuery{
 		Words: strings.Fields(r.URL.Query().Get("q")),
 		Most:  maxListedSessions + 1,
+		Node:  r.URL.Query().Get("node"),
+		Realm: r.URL.Query().Get("realm"),
 	})
 
 	response := Sessions{

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+
+	"kleeblatt/internal/wamp"
 )
 
 // These are the default and the maximum number of rows that /traffic returns for each ranking, such
@@ -30,10 +32,14 @@ type TrafficQuery struct {
 	// include each procedure's latest error; this needs full access, because error texts are client
 	// payloads
 	LatestErrors bool
+
+	Search string     // words that must each occur in a row's names, ignoring case
+	URI    string     // the procedure or topic to report, or a pattern whose matches are added up
+	Match  wamp.Match // the match policy of URI
+	Node   string     // the node whose sessions are reported; "" for all
 }
 
-// addTrafficRoutes adds GET /traffic?realm=&session=&limit=, which needs a token, and GET
-// /traffic/nodes, which does not.
+// addTrafficRoutes adds GET /traffic, which needs a token, and GET /traffic/nodes, which does not.
 func (h *handler) addTrafficRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /traffic", h.requireToken(func(w http.ResponseWriter, r *http.Request) {
 		q, err := parseTrafficQuery(r.URL.Query())
@@ -67,9 +73,20 @@ func (h *handler) sampleTraffic(w http.ResponseWriter, q TrafficQuery) (_ Traffi
 
 func parseTrafficQuery(v url.Values) (q TrafficQuery, err error) {
 	q.Realm = v.Get("realm")
+	q.Search = v.Get("q")
+	q.URI = v.Get("uri")
+	q.Node = v.Get("node")
 	q.Limit, err = parseLimit(v, DefaultTrafficRows, MaxTrafficRows)
 	if err != nil {
 		return q, err
+	}
+
+	if text := v.Get("match"); text != "" {
+		match, isKnown := wamp.ParseMatch([]byte(text))
+		if !isKnown {
+			return q, fmt.Errorf("match is %q, but must be exact, prefix or wildcard", text)
+		}
+		q.Match = match
 	}
 
 	if text := v.Get("session"); text != "" {

@@ -4,12 +4,17 @@ import (
 	"net/url"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/wamp"
 )
 
 func TestTrafficQuery(t *testing.T) {
 	for text, want := range map[string]*TrafficQuery{
 		"":                          {Limit: DefaultTrafficRows},
 		"limit=7&realm=a&session=9": {Limit: 7, Realm: "a", Session: 9},
+		"q=a+b&node=n1":             {Limit: DefaultTrafficRows, Search: "a b", Node: "n1"},
+		"uri=a.&match=prefix":       {Limit: DefaultTrafficRows, URI: "a.", Match: wamp.Prefix},
+		"match=regexp":              nil,
 		"limit=0":                   nil,
 		"limit=201":                 nil,
 		"limit=all":                 nil,

@@ -15,6 +15,10 @@ type Traffic struct {
 	Topics     []TopicTraffic     `json:"topics"`     // the topics, those with the most publications first
 	Sessions   []SessionTraffic   `json:"sessions"`   // the sessions, those with the most messages first
 	Realms     []RealmTraffic     `json:"realms"`     // the realms, sorted by name
+
+	// MoreProcedures and MoreTopics are true if a URI that is not listed may have had traffic.
+	MoreProcedures bool `json:"more_procedures"`
+	MoreTopics     bool `json:"more_topics"`
 }
 
 // TrafficSummary is the response of /traffic/nodes. It contains no names of realms, URIs or users.

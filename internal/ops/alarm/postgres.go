@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"kleeblatt/internal/base/printable"
 )
 
 const (
@@ -145,6 +147,6 @@ func describePendingRecheck(p *Postgres) string {
 	if p.PendingUser == "" {
 		return ""
 	}
-	return fmt.Sprintf(". The recheck of user %q is pending: %s",
-		p.PendingUser, cmp.Or(p.PendingProblem, "it has no result yet"))
+	return fmt.Sprintf(". The recheck of user %s is pending: %s",
+		printable.Quoted(p.PendingUser), cmp.Or(p.PendingProblem, "it has no result yet"))
 }

@@ -55,11 +55,11 @@ func (s TrafficSource) Traffic(q admin.TrafficQuery) (admin.Traffic, error) {
 	mu.Lock()
 	received := slices.Clone(reports)
 	mu.Unlock()
-	return MergeTrafficReports(received, q.Limit, time.Now()), nil
+	return MergeTrafficReports(received, traffic.Query(q), time.Now()), nil
 }
 
 // MergeTrafficReports merges the reports of the nodes into the response of /traffic.
-func MergeTrafficReports(nodes []NodeReport, limit int, at time.Time) admin.Traffic {
+func MergeTrafficReports(nodes []NodeReport, q traffic.Query, at time.Time) admin.Traffic {
 	var t admin.Traffic
 	var reports []traffic.Report
 	for _, n := range nodes {
@@ -68,6 +68,7 @@ func MergeTrafficReports(nodes []NodeReport, limit int, at time.Time) admin.Traf
 			if r, err := traffic.ParseReport(n.EncodedReport); err != nil {
 				row.Missing = "its report cannot be decoded"
 			} else {
+				r.Select(&q) // a node of release 0.12 sends its top rows instead
 				reports = append(reports, r)
 				row.TrafficRates = admin.TrafficRates(r.Totals)
 				t.ShortestWindowSeconds = min(cmp.Or(t.ShortestWindowSeconds, r.Seconds), r.Seconds)
@@ -78,13 +79,15 @@ func MergeTrafficReports(nodes []NodeReport, limit int, at time.Time) admin.Traf
 
 	sum := traffic.Merge(reports)
 	fillCalleeAuthIDs(&sum)
-	sum.Trim(limit)
+	sum.Trim(q.Limit)
 	sortRows(&sum)
 	slices.SortFunc(t.Nodes, func(a, b admin.NodeTraffic) int { return cmp.Compare(a.Name, b.Name) })
 
 	t.At = at
 	t.WindowSeconds = sum.Seconds
 	t.Total = admin.TrafficRates(sum.Totals)
+	t.MoreProcedures = sum.MoreProcedures
+	t.MoreTopics = sum.MoreTopics
 	t.Findings = detectProblems(&sum)
 
 	for i := range sum.Procedures {

@@ -4,14 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+
+	"kleeblatt/internal/base/printable"
 )
 
 // escapeNonPrinting replaces non-printing characters with \uXXXX, because they could move the
 // terminal's cursor, reverse the text direction or hide text.
 func escapeNonPrinting(s string) string {
 	var b strings.Builder
-	for _, r := range s {
-		if unicode.IsGraphic(r) {
+	for i, r := range s {
+		if printable.At(s, i) {
 			b.WriteRune(r)
 		} else {
 			fmt.Fprintf(&b, `\u%04x`, r)
@@ -33,7 +35,7 @@ func runeWidth(r rune) int {
 	switch {
 	case r < 0x300:
 		return 1
-	case unicode.In(r, unicode.Mn, unicode.Me):
+	case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf):
 		return 0
 	case unicode.Is(wideRunes, r):
 		return 2

@@ -18,8 +18,9 @@ import (
 // Only a callee's own worker knows whether the callee is skipped, and how many of its handlers have
 // outlived their calls. kleeblatt.cluster.explain collects that from the callees' nodes.
 
-// calleeStateTimeout is how long explain waits for a peer. It then omits the state of its callees.
-const calleeStateTimeout = 500 * time.Millisecond
+// explainPeerTimeout is how long explain waits for a peer. It then omits the peer's subscribers and
+// the state of its callees.
+const explainPeerTimeout = 500 * time.Millisecond
 
 // calleeStateQuery is the body of wire.RequestCalleeStates.
 type calleeStateQuery struct {
@@ -71,7 +72,7 @@ func (s *Service) gatherCalleeStates(q calleeStateQuery, states calleeStates, do
 		Kind:    wire.RequestCalleeStates,
 		Body:    body,
 		To:      func(p peer.Info) bool { return hasCallees[p.Slot] },
-		Timeout: calleeStateTimeout,
+		Timeout: explainPeerTimeout,
 	}
 	request.Gather(s.cluster, func(response []byte) {
 		var remote calleeStates

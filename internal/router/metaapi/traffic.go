@@ -73,6 +73,7 @@ func (s *Service) serveTraffic(_ string, body []byte, respond func([]byte, bool)
 	}
 
 	join := machine.NewCompletionGroup(func() {
+		merged.Select(&q)
 		merged.Trim(q.Limit)
 		s.fillSessionIdentities(&merged)
 		b, err := json.Marshal(&merged)
@@ -127,9 +128,10 @@ func collectWorkerTraffic(e Executor, q *traffic.Query, done func(traffic.Report
 	var r traffic.Report
 	var scan func(from int)
 	scan = func(from int) {
-		if q.Limit > 0 {
+		if q.Limit > 0 && !q.SelectsURI() {
 			r.Sessions, from = e.Worker().AppendSessionTraffic(r.Sessions, q, from, trafficBatchSize, e.Now(),
 				e.QueuedBytes)
+			r.Select(q)
 			r.Trim(q.Limit)
 		}
 

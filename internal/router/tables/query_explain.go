@@ -1,6 +1,8 @@
 package tables
 
 import (
+	"slices"
+
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
@@ -50,7 +52,7 @@ func (ex *Explainer) MatchingSubscriptions(q *route.Query) (ids []uint64, worker
 }
 
 // Explain returns the response to route.QueryExplain. The subscribers parameter lists the
-// subscribers that the local workers have reported.
+// subscribers that the local workers and the peers have reported.
 func (ex *Explainer) Explain(q *route.Query, subscribers []route.Subscribers) route.Response {
 	r := ex.Realms.Get(q.Realm)
 	if r == nil {
@@ -93,9 +95,13 @@ func (ex *Explainer) Explain(q *route.Query, subscribers []route.Subscribers) ro
 }
 
 // explainRoles lists the actions that each configured role of the realm may use on a URI, and where
-// the role is defined.
+// the role is defined. It lists none for a pattern, whose URIs can have different rules.
 func explainRoles(r *route.Realm, queriedURI string) []any {
 	roles := []any{}
+	if !wamp.ValidURI(wamp.UnsafeBytes(queriedURI), wamp.Exact, false) {
+		return roles
+	}
+
 	for _, name := range r.RoleNames() {
 		role := r.Role(name)
 		allowed := []any{}
@@ -140,28 +146,41 @@ func explainRoles(r *route.Realm, queriedURI string) []any {
 }
 
 // describeSubscription lists the receivers of one subscription: its local sessions, and the other
-// nodes that have subscribers.
+// nodes that have subscribers, with the sessions that they have reported.
 func (ex *Explainer) describeSubscription(q *route.Query, e *broker.Entry, subscribers []route.Subscribers) codec.Dict {
-	sessions := []any{}
-	total := 0
-	for i := range subscribers {
-		if h := &subscribers[i]; h.Subscription == e.ID {
-			total += h.Total
-			for _, id := range h.Sessions {
-				sessions = append(sessions, ex.describeSession(q, id))
+	describeSessionsOn := func(node string) (_ codec.Dict, hasReported bool) {
+		sessions := []any{}
+		total := 0
+		for i := range subscribers {
+			if h := &subscribers[i]; h.Subscription == e.ID && h.Node == node {
+				hasReported = true
+				total += h.Total
+				for _, id := range h.Sessions {
+					sessions = append(sessions, ex.describeSession(q, id))
+				}
 			}
 		}
+		return codec.Dict{{Key: "sessions", Value: sessions}, {Key: "sessions_total", Value: total}}, hasReported
 	}
 
 	nodes := []any{}
 	for n := range e.Nodes.Each {
-		nodes = append(nodes, ex.DescribeNode(route.NodeSlot(n)).toDict())
+		info := ex.DescribeNode(route.NodeSlot(n))
+		d := info.toDict()
+		if sessions, hasReported := describeSessionsOn(info.Name); hasReported && info.Name != "" {
+			d = append(d, sessions...)
+		}
+		nodes = append(nodes, d)
 	}
 
-	return codec.Dict{
-		{Key: "subscription", Value: e.ID}, {Key: "match", Value: e.Match.String()}, {Key: "topic", Value: e.Topic},
-		{Key: "sessions", Value: sessions}, {Key: "sessions_total", Value: total}, {Key: "nodes", Value: nodes},
-	}
+	local, _ := describeSessionsOn("")
+	return slices.Concat(
+		codec.Dict{
+			{Key: "subscription", Value: e.ID}, {Key: "match", Value: e.Match.String()}, {Key: "topic", Value: e.Topic},
+		},
+		local,
+		codec.Dict{{Key: "nodes", Value: nodes}},
+	)
 }
 
 // describeCall lists the callees of a registration in order of precedence. For each callee, it

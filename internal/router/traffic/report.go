@@ -19,6 +19,13 @@ type Query struct {
 	Session uint64 `json:"session,omitempty"` // if set, only this session is reported
 	// LatestErrors requests ProcedureRow.LatestError.
 	LatestErrors bool `json:"latest_errors,omitempty"`
+
+	// Report.Select applies the following fields. Nodes of release 0.12 ignore them.
+
+	Search string     `json:"search,omitempty"` // words that must each occur in a row's names, ignoring case
+	URI    string     `json:"uri,omitempty"`    // the procedure, topic or pattern to report
+	Match  wamp.Match `json:"match,omitempty"`  // the match policy of URI
+	Node   string     `json:"node,omitempty"`   // the node whose sessions are reported
 }
 
 // Wants reports whether the query requests the report rows of the given realm.

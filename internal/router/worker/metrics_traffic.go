@@ -278,6 +278,7 @@ func (w *Worker) TrafficReport(q *traffic.Query, now int64) traffic.Report {
 
 	r := w.trafficMeter.Report(q, now)
 	r.Totals.Sessions = w.stats.Sessions
+	r.Select(q)
 	r.Trim(q.Limit)
 
 	for i := range r.Procedures {

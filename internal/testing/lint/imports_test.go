@@ -49,6 +49,7 @@ var mayImport = map[string][]string{
 	"internal/base/pemfile":    nil,
 	"internal/base/portblock":  nil,
 	"internal/base/pace":       nil,
+	"internal/base/printable":  nil,
 	"internal/base/recent":     nil,
 	"internal/base/reserve":    nil,
 	"internal/base/spelling":   nil,
@@ -92,16 +93,16 @@ var mayImport = map[string][]string{
 	},
 	"internal/ops/admin": {
 		"internal/ops/alarm", "internal/base/logsample", "internal/ops/timeline", "internal/store/safety",
-		"internal/router/tail", "internal/web/sse", "internal/auth",
+		"internal/router/tail", "internal/web/sse", "internal/auth", "internal/wamp",
 	},
-	"internal/ops/alarm": nil,
+	"internal/ops/alarm": {"internal/base/printable"},
 	"internal/ops/telemetry": {
 		"gossip", "transport", "internal/ops/admin", "internal/ops/alarm", "internal/auth", "internal/cluster",
 		"internal/store/eventstore", "internal/router/hook", "internal/base/logsample", "internal/router/route",
 		"internal/ops/timeline", "internal/router/traffic", "internal/wamp", "internal/router/worker",
 	},
 	"internal/ops/timeline":    nil,
-	"internal/ops/top":         {"internal/ops/admin"},
+	"internal/ops/top":         {"internal/ops/admin", "internal/base/printable"},
 	"internal/router/hook":     nil,
 	"internal/router/crossing": nil,
 	"internal/router/metaapi": {
@@ -120,7 +121,7 @@ var mayImport = map[string][]string{
 		"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/reserve",
 	},
 	"internal/router/tail":    {"broker", "internal/router/wire", "internal/wamp", "internal/wamp/codec"},
-	"internal/router/traffic": {"internal/wamp"},
+	"internal/router/traffic": {"internal/wamp", "internal/auth"},
 	"internal/router/wire":    {"broker", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/router/worker": {
 		"broker", "dealer", "internal/base/pagedarray", "internal/store/revocation", "internal/router/route",
@@ -195,7 +196,7 @@ var mayImport = map[string][]string{
 		"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables",
 		"internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth",
 	},
-	"internal/wamp":       nil,
+	"internal/wamp":       {"internal/base/printable"},
 	"internal/wamp/codec": {"internal/wamp"},
 	"internal/web/backend": {
 		"internal/wamp", "internal/wamp/codec", "internal/base/reserve", "internal/router/route",
@@ -224,6 +225,7 @@ var mayImport = map[string][]string{
 		"internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client",
 		"internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top",
 		"internal/client/bench", "internal/client/sidecar", "internal/router/tail", "internal/base/textfile",
+		"internal/base/printable",
 	},
 	"cmd/kleeblatt-chaos": {
 		"chaos", "cmd/release", "transport/js", "internal/testing/task", "internal/testing/testbed",

@@ -1,6 +1,7 @@
 // Operator actions. Each one describes its effect and waits for a confirmation.
 import {reason, request} from "./api.js";
 import {byId, element, setText} from "./dom.js";
+import {restoreFocus} from "./focus.js";
 
 /** @typedef {{name: string, path: string, warning: string}} Action */
 
@@ -38,4 +39,7 @@ function showResult(tone, text) {
   setText(byId("result-text"), text);
 }
 
-byId("result-close").addEventListener("click", () => byId("result").hidden = true);
+byId("result-close").addEventListener("click", () => {
+  byId("result").hidden = true;
+  restoreFocus();
+});

@@ -26,7 +26,7 @@ export function setToken(value, wasRejected = false) {
 }
 
 /**
- * Sends a request. If the node refuses it, the error has the node's reason.
+ * Sends a request. If the node or a proxy refuses it, the error has the reason.
  * @param {string} path
  * @param {RequestInit} options
  */
@@ -34,9 +34,22 @@ export async function request(path, options) {
   const sent = token;
   // The URL is relative and Authorization stays free, because a proxy may add a path prefix and a login of its own.
   const response = await fetch("." + path, {...options, headers: sent ? {"Kleeblatt-Token": sent} : {}});
+  if (isFromProxy(response)) {
+    const problem = response.status >= 500 ? "the node is not responding" : "the request did not reach the node";
+    throw new Error(`${problem} (status ${response.status} from a proxy)`);
+  }
   if (response.status === 401 && sent && sent === token) setToken("", true);
   if (!response.ok) throw new Error((await response.text()).trim());
   return response;
+}
+
+/**
+ * Recognizes a proxy's own page. The node's errors are plain text, and never have the statuses of a gateway.
+ * @param {Response} response
+ */
+function isFromProxy({ok, status, headers}) {
+  const type = headers.get("Content-Type") ?? "";
+  return ok ? type.startsWith("text/html") : status === 502 || status === 504 || !type.startsWith("text/plain");
 }
 
 /**

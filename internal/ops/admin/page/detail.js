@@ -1,6 +1,7 @@
 // The panel with the details of the selected row.
 import {actionButton} from "./actions.js";
 import {byId, element, setAttribute, setNote, setText, syncChildren} from "./dom.js";
+import {restoreFocus} from "./focus.js";
 import {keepUnits} from "./format.js";
 import {replace} from "./route.js";
 
@@ -10,21 +11,19 @@ import {replace} from "./route.js";
  */
 
 const panel = byId("detail");
-/** @type {Element | null} the element that had the focus before the panel opened */
-let opener = null;
+/** @type {HTMLElement | null} the link of the row whose details are shown */
+let rowLink = null;
 
 /** @param {Detail | undefined} detail undefined closes the panel */
 export function renderDetail(detail) {
-  const wasOpen = !panel.hidden, hadFocus = panel.contains(document.activeElement);
+  const wasOpen = !panel.hidden;
   panel.hidden = !detail;
   if (!detail) {
-    if (hadFocus && opener instanceof HTMLElement) opener.focus();
+    if (wasOpen) restoreFocus(rowLink);
     return;
   }
-  if (!wasOpen) {
-    opener = document.activeElement;
-    panel.focus();
-  }
+  if (!wasOpen) panel.focus();
+  rowLink = document.querySelector("section:not([hidden]) tr[aria-current] a");
   setText(byId("detail-title"), detail.title);
   setNote(byId("detail-note"), keepUnits(detail.note));
   syncChildren(byId("detail-links"), detail.links, (l) => "href" in l ? l.href : l.path,

@@ -10,12 +10,19 @@ export function byId(id) {
   return e;
 }
 
+/** A joiner next to such a character is part of the spelling, as in Persian, Hindi and emoji. */
+const shaped = String.raw`[^\0-\u05ff\p{sc=Latin}\p{sc=Greek}\p{sc=Han}\p{P}\p{Z}\p{Cf}\ufffd]`;
+const joiner = String.raw`(?<=${shaped})[\u200c\u200d]|[\u200c\u200d](?=${shaped})`;
+const regionalFlag = String.raw`\u{1f3f4}[\u{e0020}-\u{e007e}]{1,7}\u{e007f}`;
+const invisible = new RegExp(String.raw`(\n|${joiner}|${regionalFlag})|[\p{Cc}\p{Cf}]`, "gu");
+
 /**
  * Replaces control characters and invisible formatting with escapes, so that one name cannot pose as another.
+ * The commands have the same rule, in the Go package printable.
  * @param {string} text
  */
 export function printable(text) {
-  return text.replace(/(?!\n)[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${c.codePointAt(0)?.toString(16)}}`);
+  return text.replace(invisible, (c, kept) => kept ?? `\\u{${c.codePointAt(0)?.toString(16)}}`);
 }
 
 /**

@@ -1,15 +1,13 @@
 // The explain view: the receivers of a message to a URI, and the reason that a given client is not one.
 import {get, reason} from "./api.js";
 import {byId, element, syncChildren} from "./dom.js";
-import {nodeName, plural, withNodeNames} from "./format.js";
+import {nodeName, withNodeNames} from "./format.js";
+import {calleeRows, subscriberRows} from "./receivers.js";
 import {link, params} from "./route.js";
 import {state} from "./state.js";
 import {fetchTopic} from "./topic.js";
 
-/**
- * @typedef {import("./types.js").Explanation} Explanation
- * @typedef {import("./types.js").Receiver} Receiver
- */
+/** @typedef {import("./types.js").Explanation} Explanation */
 
 const form = /** @type {HTMLFormElement} */ (byId("explain-form"));
 const inputs = [...form.querySelectorAll("input")];
@@ -36,7 +34,8 @@ export async function openExplain() {
   const result = await get("/explain", query()).then(describe, (err) => [element("p", "note critical", reason(err))]);
   if (request !== requests) return;
   byId("explanation").replaceChildren(...result);
-  if (!values.realm || result.length === 1) return; // a single element is an error
+  const isPattern = values.uri.split(".").includes("");
+  if (!values.realm || isPattern || result.length === 1) return; // a single element is an error
   const rows = await fetchTopic(values.realm, values.uri);
   if (request === requests) byId("explanation").append(...section("As a topic", rows.map((row) => element("li", "", row.join(": "))), ""));
 }
@@ -71,30 +70,17 @@ function verdict(v) {
 
 /** @param {Explanation} e */
 function receivers(e) {
-  const subscribers = (e.publication ?? []).flatMap((s) => {
-    const suffix = ` (${s.match} subscription to "${s.topic}")`, more = s.sessions_total - s.sessions.length;
-    return [
-      ...s.sessions.map((x) => item(x, ` on ${nodeName(e.node)}${suffix}`)),
-      ...more > 0 ? [element("li", "", `${plural(more, "more session")} on ${nodeName(e.node)}${suffix}`)] : [],
-      ...s.nodes.map((n) => element("li", "", `the subscribers on ${nodeName(n.node ?? "")}, which is ${n.state}${suffix}`)),
-    ];
-  });
-  const callees = e.call?.callees?.map((c) => item(c, ` on ${nodeName(c.node ?? "")}, which is ${c.state === "self" ? "this node" : c.state}: ${c.why}`));
+  const subscribers = (e.publication ?? []).flatMap((s) =>
+    subscriberRows(e, s).map((row) => item(row, ` (${s.match} subscription to "${s.topic}")`)));
   return [
-    ...section("An event goes to", subscribers, "no subscriber: no subscription matches"),
-    ...section("A call goes to", callees ?? [], e.call ? `the node itself: ${e.call.why}` : "no callee: no registration matches"),
+    ...section("An event goes to", subscribers, e.publication?.length ? "no connected subscriber" : "no subscriber: no subscription matches"),
+    ...section("A call goes to", calleeRows(e).map((row) => item(row)), e.call ? `the node itself: ${e.call.why}` : "no callee: no registration matches"),
   ];
 }
 
-/**
- * Returns a list item that starts with a link to a session.
- * @param {Receiver} x
- * @param {string} rest
- */
-function item(x, rest) {
-  const a = element("a", "", x.authid ? `${x.authid} (${x.authrole})` : "session " + x.session);
-  a.href = link("sessions", {select: String(x.session)});
-  return element("li", "", a, rest);
+/** @param {string[]} row of receivers.js */
+function item([name, place, href], suffix = "") {
+  return element("li", "", href ? Object.assign(element("a", "", name), {href}) : name, ` ${place}${suffix}`);
 }
 
 /**

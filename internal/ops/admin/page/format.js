@@ -23,6 +23,15 @@ export function duration(ms) {
   return ms < 1000 ? count(ms) + " ms" : count(ms / 1000) + " s";
 }
 
+/**
+ * Formats a time span in whole units.
+ * @param {number} ms
+ */
+export function age(ms) {
+  const s = Math.round(ms / 1000);
+  return s < 120 ? s + " s" : s < 7200 ? Math.floor(s / 60) + " min" : Math.floor(s / 3600) + " h";
+}
+
 /** @param {number} share from 0 to 1 */
 export function percent(share) {
   return count(share * 100) + " %";

@@ -4,7 +4,7 @@ import {hasToken} from "./api.js";
 import {drawClover} from "./clover.js";
 import {byId, syncChildren} from "./dom.js";
 import {count, duration, keepUnits, nodeName, time} from "./format.js";
-import {link} from "./route.js";
+import {link, params} from "./route.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
 
@@ -48,7 +48,7 @@ const isUp = (n) => n.state === "self" || n.state === "reached";
 const nodes = new Table("nodes", {
   key: (n) => n.name, sort: "state", filter: "Filter by name, zone, state or link",
   columns: [
-    {key: "node", title: "Node", value: (n) => n.name, text: (n) => nodeName(n.name), width: 10.5, link: (n) => isUp(n) ? link("sessions", {q: n.name}) : ""},
+    {key: "node", title: "Node", value: (n) => n.name, text: (n) => nodeName(n.name), width: 10.5, link: (n) => isUp(n) ? link("sessions", {node: n.name}) : ""},
     {key: "zone", title: "Zone", value: (n) => n.zone, width: 7, class: "medium", optional: true},
     {key: "state", title: "State", value: (n) => stateOf(n).rank + 1, tone: (n) => "wrap sign " + stateOf(n).tone,
       text: (n) => stateOf(n).label + (isUp(n) || !n.lasts ? "" : ` (${n.lasts})`)},
@@ -62,6 +62,7 @@ const nodes = new Table("nodes", {
     {key: "lost", title: "Lost msgs", value: (n) => n.state === "self" ? undefined : n.lost, format: count, class: "minor", width: 4.4},
   ],
 });
+nodes.addSelector("node", () => state.status?.nodes);
 
 /** @type {Table<import("./types.js").Plugin>} */
 const plugins = new Table("plugins", {
@@ -79,8 +80,8 @@ const plugins = new Table("plugins", {
 
 /** @param {Status} status */
 export function renderNodes(status) {
-  const rows = nodeRows(status);
-  nodes.update(rows, "State and link figures are as seen from this node. Lost messages are counted since its start.");
+  const rows = nodeRows(status), {node} = params();
+  nodes.update(rows.filter((n) => !node || n.name === node), "State and link figures are as seen from this node. Lost messages are counted since its start.");
   byId("topology").hidden = rows.length < 2 || rows.length > maxDrawnNodes;
   if (!byId("topology").hidden) drawClover(byId("clover"), rows, (n) => stateOf(n).tone);
   byId("plugin-list").hidden = status.plugins.length === 0;

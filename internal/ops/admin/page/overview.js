@@ -3,9 +3,8 @@ import {byId, element, setAttribute, setText, syncChildren} from "./dom.js";
 import {bytes, count, duration, failureShare, keepUnits, nodeName, percent, plural, sessionName, time, withNodeNames} from "./format.js";
 import {nodeRows, stateOf} from "./nodes.js";
 import {drawPlots} from "./plots.js";
-import {link} from "./route.js";
+import {link, uriKey} from "./route.js";
 import {missingNodes, state} from "./state.js";
-import {uriKey} from "./traffic.js";
 
 /**
  * @typedef {import("./types.js").Status} Status
@@ -50,7 +49,7 @@ export function attentionItems() {
     return {
       key: name, tone: first.severity, title: name + (group.length > 1 ? ` (${group.length})` : ""), text: lines.join("\n"),
       advice: `Since ${time(first.since)} (${first.lasts}). ${first.remedy}`,
-      view, href: view && link(view, {sort, q: group.length > 1 ? "" : first.about ?? ""}),
+      view, href: view && link(view, {sort, [view === "nodes" ? "node" : "q"]: group.length > 1 ? "" : first.about ?? ""}),
     };
   });
   for (const f of state.traffic?.findings ?? []) {
@@ -152,7 +151,7 @@ function renderTiles(status) {
     const {tone, label} = stateOf(n);
     tile.className = `card ${tone} ${n.state}`;
     tile.title = `${n.name}: ${label}`;
-    setAttribute(tile, "href", link("nodes", {q: n.name}));
+    setAttribute(tile, "href", link("nodes", {node: n.name}));
     setText(tile.children[0], nodeName(n.name));
     setText(tile.children[1], tone === "well" ? plural(n.sessions, "session") : label);
   });

@@ -3,16 +3,17 @@ import {auth, get, hasToken, reason, rejected, setToken, subscribe} from "./api.
 import {renderDetail} from "./detail.js";
 import {byId, element, setAttribute, setNote, setText} from "./dom.js";
 import {openExplain, renderExplain} from "./explain.js";
-import {nodeName, plural, setNodeNames, time} from "./format.js";
+import {restoreFocus} from "./focus.js";
+import {age, nodeName, plural, setNodeNames, time} from "./format.js";
 import {renderEvents, renderNodes} from "./nodes.js";
 import {attentionItems, renderItems, renderOverview} from "./overview.js";
 import {maxSpan} from "./plots.js";
-import {refreshQuiet} from "./quiet.js";
+import {maxURIs, refreshQuiet} from "./quiet.js";
 import {linkWith, params, view} from "./route.js";
+import {forgetSelection, refreshSelection} from "./selection.js";
 import {refreshSessions, renderSessions} from "./sessions.js";
 import {missingNodes, state} from "./state.js";
 import {renderTail, syncTail} from "./tail.js";
-import {forgetTopic, refreshTopic} from "./topic.js";
 import {renderProcedures, renderRealms, renderTopics} from "./traffic.js";
 
 /**
@@ -40,13 +41,17 @@ const pollInterval = 2000;
 const debounce = 150;
 /** A frozen or partitioned node does not close the stream, so the page counts as stale after this much silence. */
 const maxSilence = 3000;
-/** How many rows /traffic returns for each sort criterion. */
-const rowLimit = "100";
+/** How long a page that was hidden or locked may take to reconnect before it reports its node. */
+const reconnectTime = 1000;
+/** How many rows /traffic returns for each sort criterion, except in the views of URIs. */
+const rowLimit = 100;
 
 /** On a port that other machines can reach, even the overview needs the token. */
 const guarded = document.body.classList.contains("guarded");
 const locked = () => guarded && !hasToken();
 let lastEvent = Date.now();
+/** The page receives nothing while it is hidden or locked, so silence before this time is not the node's fault. */
+let listeningSince = lastEvent;
 let streamError = "";
 
 /** The findings of the current view stand above its table, because their rows may be far down. */
@@ -62,9 +67,10 @@ function render() {
   renderLogin(current, visible);
   setNote(byId("missing"), visible && name !== "events" && name !== "tail" ? missingNote() : "");
   renderItems(findings, visible && current.renderNames ? attentionItems().filter((item) => item.view === name) : []);
-  const traffic = params().realm && name !== "explain" ? state.realmTraffic : state.traffic;
+  const traffic = state.filteredTraffic ?? (viewFilter().realm ? undefined : state.traffic);
   if (visible && status) current.render?.(status);
   renderDetail(visible && traffic && current.renderNames?.(traffic) || undefined);
+  restoreFocus();
 }
 
 /** @param {string} name of the current view */
@@ -111,9 +117,10 @@ function missingNote() {
 function renderConnection() {
   const name = state.status?.node ?? byId("name").textContent ?? "";
   const silence = Date.now() - lastEvent, stale = !locked() && (streamError !== "" || silence > maxSilence);
+  const isReconnecting = !streamError && Date.now() - listeningSince < reconnectTime;
   const cause = streamError && `: ${streamError}`;
   document.body.classList.toggle("stale", stale);
-  setNote(byId("lost"), !stale ? "" : `No updates from ${name} for ${Math.round(silence / 1000)} s${cause}. Showing the state as of ${time(lastEvent)}. Try the status page of another node. Reconnecting…`);
+  setNote(byId("lost"), !stale || isReconnecting ? "" : `No updates from ${name} for ${age(silence)}${cause}. Showing the state as of ${time(lastEvent)}. Try the status page of another node. Reconnecting…`);
   const problems = attentionItems().filter((item) => item.tone !== "info").length;
   document.title = `${stale ? "✕ " : problems ? `(${problems}) ` : ""}${nodeName(name)} – kleeblatt`;
 }
@@ -121,16 +128,25 @@ function renderConnection() {
 /** A response for an earlier token is dropped, because the current one may not be allowed to see its payloads. */
 let tokenChanges = 0;
 
+/** Returns the parameters that restrict the view's traffic. The nodes apply them before they choose their top rows. */
+function viewFilter() {
+  const {realm = "", node = "", q = ""} = ["procedures", "topics", "sessions", "realms"].includes(view()) ? params() : {};
+  return {realm, node, q: q.trim()};
+}
+
+/** Identifies the rows that a filtered sample is about, apart from the words, which the tables apply as well. */
+const scope = () => [view(), viewFilter().realm, viewFilter().node].join("\n");
+
 async function fetchTraffic() {
-  const {realm = ""} = ["explain", "tail"].includes(view()) ? {} : params();
-  const named = hasToken(), changesBefore = tokenChanges;
+  const named = hasToken(), changesBefore = tokenChanges, filter = viewFilter(), scopeBefore = scope();
+  const listsURIs = ["topics", "procedures"].includes(view()), limit = String(listsURIs ? maxURIs : rowLimit);
   try {
-    const [sample, realmSample] = await Promise.all([
-      named ? get("/traffic", {limit: rowLimit}) : get("/traffic/nodes"),
-      named && realm ? get("/traffic", {limit: rowLimit, realm}) : undefined,
+    const [sample, filteredSample] = await Promise.all([
+      named ? get("/traffic", {limit}) : get("/traffic/nodes"),
+      named && Object.values(filter).some(Boolean) ? get("/traffic", {limit, ...filter}) : undefined,
       named && view() === "sessions" ? refreshSessions() : undefined,
-      named && view() === "topics" ? refreshTopic() : undefined,
-      named && ["topics", "procedures"].includes(view()) ? refreshQuiet() : undefined,
+      named && listsURIs ? refreshSelection() : undefined,
+      named && listsURIs ? refreshQuiet() : undefined,
     ]);
     if (changesBefore !== tokenChanges) return;
     /** @type {import("./types.js").Summary} */
@@ -138,7 +154,7 @@ async function fetchTraffic() {
     const history = state.history.filter((p) => p.at > at - maxSpan && p.at < at);
     history.push({...summary.total, at, missing: summary.nodes.filter((n) => n.missing).length});
     Object.assign(state, {summary, history, traffic: named ? sample : undefined, trafficError: ""});
-    state.realmTraffic = realm === params().realm ? realmSample : undefined;
+    state.filteredTraffic = scope() === scopeBefore ? filteredSample : undefined;
   } catch (err) {
     if (changesBefore === tokenChanges) Object.assign(state, {summary: undefined, trafficError: reason(err)});
   }
@@ -163,14 +179,14 @@ function pollSoon() {
   pollTimer = setTimeout(poll, debounce);
 }
 
-let shown = {view: view(), realm: params().realm};
+let shown = {view: view(), scope: scope()};
 
 /** Handles a change of the URL or the token. */
 function navigate() {
   if (view() !== shown.view) scrollTo(0, 0);
-  if (params().realm !== shown.realm || !hasToken()) state.realmTraffic = undefined;
+  if (scope() !== shown.scope || !hasToken()) state.filteredTraffic = undefined;
   if (!hasToken()) state.traffic = undefined;
-  shown = {view: view(), realm: params().realm};
+  shown = {view: view(), scope: scope()};
   if (view() === "explain" && hasToken()) openExplain();
   syncTail();
   render();
@@ -189,13 +205,15 @@ addEventListener("hashchange", takeLinkedToken);
 addEventListener("hashchange", navigate);
 addEventListener("resize", render);
 auth.addEventListener("change", () => {
-  if (guarded) lastEvent = Date.now(); // the stream waits for the token
+  if (guarded) listeningSince = Date.now();
   tokenChanges++;
-  forgetTopic();
+  forgetSelection();
   navigate();
+  if (rejected) byId("token").focus();
 });
 document.addEventListener("visibilitychange", () => {
-  lastEvent = Date.now(); // a hidden page receives nothing
+  listeningSince = Date.now();
+  if (!document.hidden) renderConnection();
   pollSoon();
 });
 byId("login").addEventListener("submit", (e) => {
@@ -203,7 +221,6 @@ byId("login").addEventListener("submit", (e) => {
   const input = /** @type {HTMLInputElement} */ (byId("token"));
   setToken(input.value.trim());
   input.value = "";
-  byId("title").focus({preventScroll: true}); // the form is hidden now
 });
 byId("logout").addEventListener("click", () => setToken(""));
 byId("views").hidden = false;

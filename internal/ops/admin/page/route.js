@@ -32,6 +32,23 @@ export function linkWith(changes) {
 }
 
 /**
+ * Identifies a procedure, a topic or a pattern in the URL.
+ * @param {{realm: string, uri: string, match?: string}} row
+ */
+export function uriKey({realm, uri, match = "exact"}) {
+  return `${realm} ${uri}` + (match === "exact" ? "" : " " + match);
+}
+
+/**
+ * Reverses uriKey.
+ * @param {string} key
+ */
+export function parseURIKey(key) {
+  const [realm, uri = "", match = "exact"] = key.split(" ");
+  return {realm, uri, match};
+}
+
+/**
  * Changes parameters without adding an entry to the browser's history.
  * @param {Params} changes
  */

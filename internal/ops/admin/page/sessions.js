@@ -1,9 +1,10 @@
 // The view of sessions. It lists the most active ones, and its filter searches all sessions of the cluster.
 import {get, reason} from "./api.js";
 import {bytes, count, nodeName, plural, time, withNodeNames} from "./format.js";
-import {link, params} from "./route.js";
+import {link, params, uriKey} from "./route.js";
+import {state} from "./state.js";
 import {Table} from "./table.js";
-import {addRealmSelector, findingsOf, windowNote} from "./traffic.js";
+import {findingsOf, windowNote} from "./traffic.js";
 
 /**
  * @typedef {import("./types.js").Session} Session
@@ -13,15 +14,15 @@ import {addRealmSelector, findingsOf, windowNote} from "./traffic.js";
 /** A search scans every session of the cluster, so it is repeated less often than the traffic is sampled. */
 const searchInterval = 10 * 1000;
 
-/** @type {{q: string, at: number, rows: Map<string, Session>, note: string}} */
-let search = {q: "", at: 0, rows: new Map(), note: ""};
+/** @type {{key: string, at: number, rows: Map<string, Session>, note: string}} */
+let search = {key: "", at: 0, rows: new Map(), note: ""};
 /** @type {{id: string, detail?: SessionDetail, rates?: Session, error: string}} */
 let selected = {id: "", error: ""};
 
 /** @type {Table<Session>} */
 const table = new Table("sessions", {
   key: (s) => s.id, sort: "-messages", filter: "Search by user, role, node, address or ID", selectable: true,
-  estimated: (s) => s.estimated, matches: (s) => search.q === params().q && search.rows.has(s.id),
+  estimated: (s) => s.estimated, matches: (s) => search.key === searchKey() && search.rows.has(s.id),
   columns: [
     {key: "user", title: "User", value: (s) => (s.authid || s.id) + (s.closed ? " (ended)" : "")},
     {key: "role", title: "Role", value: (s) => s.authrole, width: 5, class: "minor"},
@@ -37,21 +38,27 @@ const table = new Table("sessions", {
     {key: "denials", title: "Denied", value: (s) => s.denials, format: count, exact: true, width: 5.2},
   ],
 });
-const updateRealms = addRealmSelector(table.toolbar);
+table.addSelector("realm", () => state.traffic?.realms);
+table.addSelector("node", () => state.status?.nodes);
+
+/** Identifies the current search; "" if there is none. */
+function searchKey() {
+  const {q = "", realm = "", node = ""} = params();
+  return q.trim() || realm || node ? [q, realm, node].join("\n") : "";
+}
 
 /** Fetches the search results and the selected session. */
 export async function refreshSessions() {
-  const {q = "", select = ""} = params();
-  await Promise.all([refreshSearch(q), refreshSelected(select)]);
+  await Promise.all([refreshSearch(), refreshSelected(params().select ?? "")]);
 }
 
-/** @param {string} q */
-async function refreshSearch(q) {
-  if (q === search.q && Date.now() - search.at < searchInterval) return;
-  const next = {q, at: Date.now(), rows: new Map(), note: ""};
+async function refreshSearch() {
+  const {q, realm, node} = params(), key = searchKey();
+  if (key === search.key && Date.now() - search.at < searchInterval) return;
+  const next = {key, at: Date.now(), rows: new Map(), note: ""};
   try {
     /** @type {import("./types.js").SessionList} */
-    const found = q.trim() ? await get("/sessions", {q}) : {sessions: []};
+    const found = key ? await get("/sessions", {q, realm, node}) : {sessions: []};
     for (const s of found.sessions) next.rows.set(String(s.session), {...s, id: String(s.session), queue_bytes: s.queue});
     if (found.more) next.note += " More sessions match: add words to narrow the search.";
     if (found.missing) next.note += ` The search is incomplete: ${found.missing}.`;
@@ -76,12 +83,12 @@ async function refreshSelected(id) {
  * @returns {import("./detail.js").Detail | undefined}
  */
 export function renderSessions(traffic) {
-  const {q, realm, select} = params();
-  const rows = new Map(q === search.q ? search.rows : []);
-  for (const s of traffic.sessions) rows.set(s.id, s);
-  updateRealms();
-  table.update([...rows.values()].filter((s) => !realm || s.realm === realm),
-    `The top sessions; search to find any other. “In” is from the client. ${windowNote(traffic)}${q ? search.note : ""}`);
+  const {realm, node, select} = params(), isSearched = search.key === searchKey();
+  const rows = new Map(isSearched ? search.rows : []);
+  // The filtered sample lacks the sessions that match only by their address or transport.
+  for (const s of [...state.traffic?.sessions ?? [], ...traffic.sessions]) rows.set(s.id, s);
+  table.update([...rows.values()].filter((s) => (!realm || s.realm === realm) && (!node || s.node === node)),
+    `The top sessions; search to find any other. “In” is from the client. ${windowNote(traffic)}${isSearched ? search.note : ""}`);
   if (!select) return undefined;
 
   const {detail = undefined, rates = undefined, error = ""} = selected.id === select ? selected : {};
@@ -100,7 +107,9 @@ export function renderSessions(traffic) {
 
 /** @param {SessionDetail} s */
 function detailSections(s) {
-  const explain = (/** @type {string} */ uri) => link("explain", {realm: s.realm, uri, session: s.id});
+  /** A pattern links to its details, because a client is checked only for a single URI. */
+  const explain = (/** @type {string} */ view, /** @type {{uri: string, match: string}} */ {uri, match}) =>
+    match === "exact" ? link("explain", {realm: s.realm, uri, session: s.id}) : link(view, {select: uriKey({realm: s.realm, uri, match})});
   const withRest = (/** @type {string[][]} */ rows, /** @type {number} */ total) => total > rows.length ? [...rows, [`and ${total - rows.length} more`, ""]] : rows;
   return [
     {title: "Session", rows: [
@@ -108,8 +117,8 @@ function detailSections(s) {
       ["Transport", `${s.transport} ${s.serializer}`], ["Connected since", time(s.since)],
       ...s.token ? [["Token issuer", s.token.issuer || "none"], ["Token expires", time(s.token.expires)]] : [],
     ]},
-    {title: "Last denials", rows: s.denials.map((d) => [`${d.action} ${d.uri}`, `${plural(d.count, "time")}, last at ${time(d.at)}: ${d.rule}`, d.action === "publish" ? "" : explain(d.uri)])},
-    {title: "Subscriptions", rows: withRest(s.subscriptions.map((x) => [x.uri, x.match, x.match === "exact" ? explain(x.uri) : ""]), s.subscriptions_total)},
+    {title: "Last denials", rows: s.denials.map((d) => [`${d.action} ${d.uri}`, `${plural(d.count, "time")}, last at ${time(d.at)}: ${d.rule}`, d.action === "publish" ? "" : explain(d.action === "subscribe" ? "topics" : "procedures", d)])},
+    {title: "Subscriptions", rows: withRest(s.subscriptions.map((x) => [x.uri, x.match, explain("topics", x)]), s.subscriptions_total)},
     {title: "Registrations", rows: withRest(s.registrations.map((x) => [x.uri, `${x.match}, ${x.invoke}`]), s.registrations_total)},
   ];
 }

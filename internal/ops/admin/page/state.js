@@ -11,8 +11,8 @@ export const state = {
   history: [],
   /** @type {import("./types.js").Traffic | undefined} the last sample with names, which needs the token */
   traffic: undefined,
-  /** @type {import("./types.js").Traffic | undefined} the same for the realm that the view is limited to */
-  realmTraffic: undefined,
+  /** @type {import("./types.js").Traffic | undefined} the same for the view's filter, realm and node, if it has any */
+  filteredTraffic: undefined,
   /** Why the last sample could not be fetched. */
   trafficError: "",
 };

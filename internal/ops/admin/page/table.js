@@ -49,6 +49,8 @@ export class Table {
   #total = element("span", "soft");
   #note = element("p", "soft");
   #empty = element("p", "soft empty");
+  /** @type {(() => void)[]} */
+  #updateSelectors = [];
 
   /**
    * @param {string} name the container is NAME-table, because an id that equals the URL fragment would scroll the page
@@ -59,11 +61,28 @@ export class Table {
     this.#headers = options.columns.map((column) => this.#header(column));
     Object.assign(this.#filter, {type: "search", placeholder: options.filter, ariaLabel: options.filter});
     this.#filter.addEventListener("input", () => replace({q: this.#filter.value}));
-    this.toolbar = element("div", "toolbar", this.#filter, this.#total);
-    this.toolbar.hidden = !options.filter;
+    const toolbar = element("div", "toolbar", this.#filter, this.#total);
+    toolbar.hidden = !options.filter;
     const table = element("table", "", element("thead", "", element("tr", "", ...this.#headers)), this.#body);
     table.ariaLabel = name;
-    byId(name + "-table").append(this.toolbar, this.#note, element("div", "card table", table, this.#empty));
+    byId(name + "-table").append(toolbar, this.#note, element("div", "card table", table, this.#empty));
+  }
+
+  /**
+   * Adds a selector for a parameter of the URL to the toolbar. The caller passes only the selected rows to update.
+   * @param {"realm" | "node"} name
+   * @param {() => {name: string}[] | undefined} choices
+   */
+  addSelector(name, choices) {
+    const select = element("select");
+    select.ariaLabel = name[0].toUpperCase() + name.slice(1);
+    select.addEventListener("change", () => replace({[name]: select.value, select: ""}));
+    this.#total.before(select);
+    this.#updateSelectors.push(() => {
+      const chosen = params()[name] ?? "", values = ["", ...(choices() ?? []).map((c) => c.name), chosen];
+      syncChildren(select, values, (value) => value, (value) => Object.assign(element("option", "", value || `All ${name}s`), {value}), () => {});
+      if (select.value !== chosen) select.value = chosen;
+    });
   }
 
   /** @param {Column<T>} column */
@@ -83,7 +102,7 @@ export class Table {
    */
   update(rows, note = "") {
     const {columns, key, filter, estimated, matches} = this.#options;
-    const {q = "", sort = "", realm = "", select} = filter ? params() : /** @type {Record<string, string>} */ ({});
+    const {q = "", sort = "", realm = "", node = "", select} = filter ? params() : /** @type {Record<string, string>} */ ({});
     const columnOf = (/** @type {string} */ order) => columns.find((c) => c.key === order.replace(/^-/, ""));
     this.#sort = columnOf(sort) ? sort : this.#options.sort;
     const sorted = columnOf(this.#sort) ?? columns[0], descending = this.#sort.startsWith("-");
@@ -91,6 +110,7 @@ export class Table {
     const unused = columns.map((c) => !!c.optional && rows.every((row) => c.value(row) === undefined));
     columns.forEach((_, i) => this.#headers[i].toggleAttribute("hidden", unused[i]));
     if (document.activeElement !== this.#filter) this.#filter.value = q;
+    for (const update of this.#updateSelectors) update();
 
     const words = q.toLowerCase().split(/\s+/);
     const found = rows.filter((row) => {
@@ -99,7 +119,7 @@ export class Table {
     });
     const compare = comparator(sorted, descending);
     const current = new Map(found.sort((a, b) => compare(a, b, 1)).map((row) => [key(row), row]));
-    const settings = [this.#sort, q, realm].join("\n");
+    const settings = [this.#sort, q, realm, node].join("\n");
     const held = settings === this.#settings && this.#inUse();
     if (settings !== this.#settings) this.#shown.clear();
     this.#settings = settings;

@@ -1,11 +1,10 @@
 // The views of procedures, topics and realms.
-import {element, syncChildren} from "./dom.js";
 import {bytes, count, duration, failureShare, nodeName, percent, plural, sessionName, time} from "./format.js";
 import {quietNote, quietRows} from "./quiet.js";
-import {link, params, replace} from "./route.js";
+import {link, params, parseURIKey, uriKey} from "./route.js";
+import {selection} from "./selection.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
-import {selectedTopic} from "./topic.js";
 
 /**
  * @typedef {import("./types.js").Traffic} Traffic
@@ -14,37 +13,12 @@ import {selectedTopic} from "./topic.js";
  */
 
 /**
- * Identifies a procedure or topic in the URL.
- * @param {Named} row
- */
-export function uriKey(row) {
-  return row.realm + " " + row.uri;
-}
-
-/**
  * Returns the findings about a row.
  * @param {string} key
  * @param {string[]} kinds
  */
 export function findingsOf(key, ...kinds) {
   return (state.traffic?.findings ?? []).filter((f) => kinds.includes(f.kind) && (f.session === key || uriKey(f) === key));
-}
-
-/**
- * Adds a realm selector to a table's toolbar, and returns a function that updates it.
- * @param {HTMLElement} toolbar
- */
-export function addRealmSelector(toolbar) {
-  const select = element("select");
-  select.ariaLabel = "Realm";
-  select.addEventListener("change", () => replace({realm: select.value, select: ""}));
-  toolbar.children[0].after(select);
-  return () => {
-    const {realm = ""} = params();
-    const names = ["", ...(state.traffic?.realms ?? []).map((r) => r.name), realm];
-    syncChildren(select, names, (name) => name, (name) => Object.assign(element("option", "", name || "All realms"), {value: name}), () => {});
-    if (select.value !== realm) select.value = realm;
-  };
 }
 
 /** @param {Traffic} traffic */
@@ -58,6 +32,13 @@ const uriText = (row) => row.match && row.match !== "exact" ? `${row.uri} (${row
 
 /** @param {{errors_per_s?: number}} row */
 const errorTone = (row) => row.errors_per_s ? "critical" : "";
+
+/**
+ * In an estimated row, a figure of 0 is unknown: the node that has it may have omitted the row.
+ * @param {{estimated?: boolean}} row
+ * @param {number | undefined} figure
+ */
+const known = (row, figure) => row.estimated && !figure ? undefined : figure;
 
 /** @type {Table<Named & Partial<import("./types.js").Procedure>>} */
 const procedures = new Table("procedures", {
@@ -82,10 +63,10 @@ const topics = new Table("topics", {
   columns: [
     {key: "uri", title: "Topic", value: (t) => t.uri, text: (row) => uriText(row)},
     {key: "realm", title: "Realm", value: (t) => t.realm, width: 9, class: "medium"},
-    {key: "publications", title: "Published/s", value: (t) => t.publications_per_s, format: count, width: 8},
-    {key: "deliveries", title: "Delivered/s", value: (t) => t.deliveries_per_s, format: count, width: 8},
-    {key: "bytes", title: "Payload/s", value: (t) => t.bytes_per_s, format: bytes, width: 7.5},
-    {key: "subscribers", title: "Subscribers", value: (t) => t.subscribers, format: count, exact: true, width: 7.5, class: "medium"},
+    {key: "publications", title: "Published/s", value: (t) => known(t, t.publications_per_s), format: count, width: 8},
+    {key: "deliveries", title: "Delivered/s", value: (t) => known(t, t.deliveries_per_s), format: count, width: 8},
+    {key: "bytes", title: "Payload/s", value: (t) => known(t, t.bytes_per_s), format: bytes, width: 7.5},
+    {key: "subscribers", title: "Subscribers", value: (t) => known(t, t.subscribers), format: count, exact: true, width: 7.5, class: "medium"},
   ],
 });
 
@@ -102,20 +83,20 @@ const realms = new Table("realms", {
   ],
 });
 
-const updateProcedureRealms = addRealmSelector(procedures.toolbar);
-const updateTopicRealms = addRealmSelector(topics.toolbar);
+procedures.addSelector("realm", () => state.traffic?.realms);
+topics.addSelector("realm", () => state.traffic?.realms);
 
 /** @param {Traffic} traffic */
 export function renderProcedures(traffic) {
-  updateProcedureRealms();
   const quiet = quietRows(traffic.procedures).map((p) => ({...p, callees: p.receivers || undefined}));
   const note = "The top procedures by calls, failures and latency, and the quiet ones. ";
-  procedures.update([...traffic.procedures, ...quiet], note + quietNote() + windowNote(traffic));
-  return uriDetail(traffic.procedures, ["failing_procedure", "slow_procedure"], (p) => [
+  procedures.update([...traffic.procedures, ...quiet], note + quietNote(traffic.procedures) + windowNote(traffic));
+  const own = selection().traffic;
+  return uriDetail(own?.procedures, own?.more_procedures, ["failing_procedure", "slow_procedure"], (p, title) => [
     {title: "Errors", rows: p.errors.map((e) => [e.uri || "other errors", (p.estimated ? "~" : "") + count(e.per_s) + "/s"])},
     ...p.latest_error ? [{title: "Latest error", rows: errorRows(p.latest_error)}] : [],
     ...p.by_callee ? [{title: "Callees", rows: p.by_callee.map(calleeRow)}] : [],
-    {title: "Traffic in realm " + p.realm, rows: procedures.figures(p)},
+    {title, rows: procedures.figures(p)},
   ]);
 }
 
@@ -133,17 +114,16 @@ function calleeRow(c) {
 
 /** @param {Traffic} traffic */
 export function renderTopics(traffic) {
-  updateTopicRealms();
   const quiet = quietRows(traffic.topics).map((t) => ({...t, subscribers: t.receivers}));
   const note = "The busiest topics, and the quiet ones with a subscription or a retained event. ";
-  topics.update([...traffic.topics, ...quiet], note + quietNote() + windowNote(traffic));
-  const detail = uriDetail(traffic.topics, ["hot_topic"], (t) => [
+  topics.update([...traffic.topics, ...quiet], note + quietNote(traffic.topics) + windowNote(traffic));
+  const own = selection().traffic;
+  return uriDetail(own?.topics, own?.more_topics, ["hot_topic"], (t, title) => [
     {title: "Last publisher", rows: (t.last_publisher ? [t.last_publisher] : []).map((p) =>
       [p.authid || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},
-    {title: "Traffic in realm " + t.realm, rows: topics.figures(t)},
+    // A pattern lists its receivers instead, because a node of release 0.12 cannot count them.
+    {title, rows: topics.figures(t).filter(([name]) => name !== "Subscribers" || parseURIKey(params().select).match === "exact")},
   ]);
-  detail?.sections.unshift(...selectedTopic());
-  return detail;
 }
 
 /** @param {Traffic} traffic */
@@ -152,22 +132,24 @@ export function renderRealms(traffic) {
 }
 
 /**
- * Returns the details of the selected procedure or topic.
+ * Returns the details of the selected procedure, topic or pattern.
  * @template {Named} T
- * @param {T[]} rows
+ * @param {T[] | undefined} sample the selection's own sample; undefined until it has arrived
+ * @param {boolean | undefined} isPartial the sample may lack a URI that has traffic
  * @param {string[]} kinds of the findings that apply
- * @param {(row: T) => Detail["sections"]} sections
+ * @param {(row: T, trafficTitle: string) => Detail["sections"]} sections
  * @returns {Detail | undefined}
  */
-function uriDetail(rows, kinds, sections) {
+function uriDetail(sample, isPartial, kinds, sections) {
   const {select} = params();
   if (!select) return undefined;
-  const row = rows.find((r) => uriKey(r) === select), space = select.indexOf(" ");
-  const {realm, uri} = row ?? {realm: select.slice(0, Math.max(0, space)), uri: select.slice(space + 1)};
+
+  const named = parseURIKey(select), {realm, uri, match} = named, row = sample?.[0];
+  const absence = isPartial ? "Its traffic is unknown, because a node reports only its busiest URIs." : "It has had no recent traffic.";
   return {
-    title: uri,
-    note: row ? findingsOf(select, ...kinds).map((f) => f.text + ".").join(" ") : "This URI is not in the current sample: it has little or no traffic.",
-    links: [{name: "Show its receivers", href: link("explain", {realm, uri})}],
-    sections: row ? sections(row) : [],
+    title: uriText(named),
+    note: sample && !row ? absence : findingsOf(select, ...kinds).map((f) => f.text + ".").join(" "),
+    links: match === "exact" ? [{name: "Show its receivers", href: link("explain", {realm, uri})}] : [],
+    sections: [...selection().sections, ...row ? sections(row, `Traffic ${match === "exact" ? "" : "of all matching URIs "}in realm ${realm}`) : []],
   };
 }

@@ -31,19 +31,21 @@
  *   messages_in_per_s?: number, messages_out_per_s?: number, bytes_in_per_s?: number, bytes_out_per_s?: number,
  *   slow?: boolean, closed?: boolean, dropped?: number, denials?: number, estimated?: boolean}} Session
  * @typedef {{name: string, sessions: number, publications_per_s: number, deliveries_per_s: number, calls_per_s: number, errors_per_s: number}} Realm
- * @typedef {Summary & {findings: Finding[], procedures: Procedure[], topics: Topic[], sessions: Session[], realms: Realm[]}} Traffic
+ * @typedef {Summary & {findings: Finding[], procedures: Procedure[], topics: Topic[], sessions: Session[], realms: Realm[],
+ *   more_procedures: boolean, more_topics: boolean}} Traffic
  *
  * @typedef {{sessions: {session: number, authid: string, authrole: string, realm: string, node: string, queue: number}[],
  *   more: boolean, missing?: string}} SessionList
  * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, peer: string, transport: string, serializer: string,
  *   since: string, subscriptions: {uri: string, match: string}[], registrations: {uri: string, match: string, invoke: string}[],
  *   subscriptions_total: number, registrations_total: number, token?: {issuer: string, expires: string},
- *   denials: {at: string, action: string, uri: string, rule: string, count: number}[]}} SessionDetail
+ *   denials: {at: string, action: string, uri: string, match: string, rule: string, count: number}[]}} SessionDetail
  *
  * @typedef {{session: number, authid?: string, authrole?: string, node?: string, state?: string, why?: string}} Receiver
- * @typedef {{match: string, topic: string, sessions: Receiver[], sessions_total: number, nodes: Receiver[]}} Subscription
+ * @typedef {{node: string, state?: string, sessions?: Receiver[], sessions_total?: number}} Subscribers
+ * @typedef {{match: string, topic: string, sessions: Receiver[], sessions_total: number, nodes: Subscribers[]}} Subscription
  * @typedef {{session?: string, node?: string, authid?: string, verdict: string, text: string, notes?: string[]}} Verdict
- * @typedef {{node: string, publication?: Subscription[], call?: {callees?: Receiver[], why?: string} | null,
+ * @typedef {{node: string, publication?: Subscription[], call?: {procedure: string, match: string, callees?: Receiver[], why?: string} | null,
  *   verdicts?: Verdict[], more?: boolean, missing?: {node: string, reason: string}[]}} Explanation
  */
 export {};
