@@ -88,6 +88,9 @@ func (l *loop) recordRead(c *conn, n int) {
 	c.lastReadTick = tickOf(l.now)
 	c.flags &^= flagPingOutstanding
 	l.counters.bytesIn += uint64(n)
+	if w := c.window(); w != nil {
+		w.onInput(n)
+	}
 	if c.framing == Link && c.state == stateOpen && l.optionalHandlers.linkActivity != nil {
 		l.optionalHandlers.linkActivity.LinkReceiving(c.id())
 	}

@@ -37,15 +37,25 @@ const (
 // have included a queue. The window therefore drains the line after a late pong, and measures it
 // again.
 //
+// An overdue pong indicates a full line only while the client is silent. If other input arrives
+// instead, the pong may be waiting behind that input, or the client may have responded only to a
+// later ping, which RFC 6455 allows. Such input therefore enlarges the window by its own size, and
+// makes the node repeat the ping.
+//
 // Times are in nanoseconds. A position counts the bytes queued for the client, and wraps around.
 type deliveryWindow struct {
 	pingedAt     int64  // when the latest ping was queued
 	pingPosition uint32 // the position of that ping
 	coveredBytes uint32 // the output between that ping and the one before
 	pongAt       int64  // when the latest pong arrived
+	pingNumber   uint8  // of the awaited ping and its repetitions, or else of the next ping
 	awaitsPong   bool
 	isPongUnread bool // the node has stopped reading since the ping, so the pong measures nothing
 	phase        windowPhase
+
+	inputBytes  int64 // the client's input since the latest ping
+	repeatAt    int64 // the earliest time for repeating that ping
+	hasNewInput bool  // input has arrived since the ping or its last repetition
 
 	baseRoundTrip  int64 // of the empty line; 0 until the client has responded, because some never do
 	bytesPerSecond int64
@@ -66,7 +76,7 @@ func (w *deliveryWindow) needsPing(now int64, position uint32) bool {
 	usedBytes := position - w.pingPosition
 	switch {
 	case w.awaitsPong:
-		return false
+		return w.hasNewInput && now >= w.repeatAt
 	case w.baseRoundTrip == 0 || w.phase != windowMeasuresRate:
 		return true
 	case w.isLimited(now) || now-w.pingedAt >= windowPingInterval:
@@ -75,12 +85,25 @@ func (w *deliveryWindow) needsPing(now int64, position uint32) bool {
 	return usedBytes >= windowPingBytes
 }
 
-// onPing records that a ping has been queued.
+// onPing records that a ping has been queued. A repetition measures from the original.
 func (w *deliveryWindow) onPing(now int64, position uint32) {
+	w.repeatAt = now + stallWindows*w.targetRoundTrip()
+	w.hasNewInput = false
+	if w.awaitsPong {
+		return
+	}
+
 	w.coveredBytes = position - w.pingPosition
 	w.pingPosition = position
 	w.pingedAt = now
 	w.awaitsPong = true
+	w.inputBytes = 0
+}
+
+// onInput records input from the client.
+func (w *deliveryWindow) onInput(bytes int) {
+	w.inputBytes += int64(bytes)
+	w.hasNewInput = true
 }
 
 // onPause records that the node does not read from the client.
@@ -103,6 +126,7 @@ func (w *deliveryWindow) onPong(now int64) {
 	}
 
 	w.pongAt = now
+	w.pingNumber++
 	w.awaitsPong = false
 	w.isPongUnread = false
 }
@@ -159,6 +183,11 @@ func (w *deliveryWindow) freeBytes(now int64, position uint32) int {
 		sizeBytes *= stallWindows
 	default:
 		return math.MaxInt
+	}
+
+	// A few small messages delay no pong, and must not disturb a drain.
+	if w.awaitsPong && w.inputBytes >= minWindowBytes {
+		sizeBytes += w.inputBytes
 	}
 
 	free := sizeBytes - int64(position-w.pingPosition)

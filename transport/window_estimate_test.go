@@ -22,6 +22,12 @@ type testLine struct {
 	earlierBytes int
 	// stopsPongsAt is the time from which the client ignores pings, or 0.
 	stopsPongsAt time.Duration
+	// skipsPongAt is the time after which the client omits one pong, or 0.
+	skipsPongAt time.Duration
+	// input is what the client sends, in bytes per second. It may be nil.
+	input func(now time.Duration) int
+	// Pongs wait behind that input from uploadStart to uploadEnd.
+	uploadStart, uploadEnd time.Duration
 }
 
 func constant[T any](v T) func(time.Duration) T { return func(time.Duration) T { return v } }
@@ -62,12 +68,16 @@ func playFeed(line testLine, rows func(time.Duration) int, start, end time.Durat
 		bytesAheadOfPing = math.Inf(1)
 		pongAt           = time.Duration(math.MaxInt64)
 		waitingRows      int
+		isPingSkipped    bool
 	)
 
 	freeBytes := func(now time.Duration) int {
 		if w.needsPing(int64(now), position) {
+			if !w.awaitsPong || isPingSkipped { // otherwise the original's pong comes first
+				bytesAheadOfPing = bufferedBytes
+				isPingSkipped = false
+			}
 			w.onPing(int64(now), position)
-			bytesAheadOfPing = bufferedBytes
 			result.pings++
 		}
 		return w.freeBytes(int64(now), position)
@@ -86,7 +96,19 @@ func playFeed(line testLine, rows func(time.Duration) int, start, end time.Durat
 			bytesAheadOfPing = math.Inf(1)
 			pongAt = now + line.roundTrip(now)
 		}
-		if now >= pongAt {
+		if line.input != nil && line.input(now) > 0 {
+			w.onInput(int(float64(line.input(now)) * step.Seconds()))
+		}
+
+		isUploading := now >= line.uploadStart && now < line.uploadEnd
+		switch {
+		case now < pongAt || isUploading:
+		case line.skipsPongAt != 0 && now >= line.skipsPongAt:
+			pongAt = math.MaxInt64
+			line.skipsPongAt = 0
+			isPingSkipped = true
+			w.onInput(6) // the pong of a later ping
+		default:
 			pongAt = math.MaxInt64
 			w.onPong(int64(now))
 		}
@@ -152,6 +174,15 @@ func TestWindowSkipsNothingOnALineThatCarriesTheFeed(t *testing.T) {
 			"after the round trip has grown",
 			testLine{rate: fast, roundTrip: during(0, 20*s, 20*ms, 2*s)}, steady, 60 * s,
 		},
+		{"after a skipped pong", testLine{rate: fast, roundTrip: near, skipsPongAt: 20 * s}, steady, 23 * s},
+		{
+			"during an upload",
+			testLine{
+				rate: fast, roundTrip: near,
+				input: during(20*s, 40*s, 160_000, 0), uploadStart: 20 * s, uploadEnd: 40 * s,
+			},
+			steady, 0,
+		},
 		{"after the pongs have ended", testLine{rate: fast, roundTrip: near, stopsPongsAt: 5 * s}, steady, 66 * s},
 	}
 	for _, tt := range tests {
@@ -183,6 +214,16 @@ func TestWindowKeepsAThinLineBusyAndItsQueueShort(t *testing.T) {
 		{"distant", testLine{rate: thin, roundTrip: constant(800 * ms)}, 200, 2 * s},
 		{"jitter", testLine{rate: thin, roundTrip: jitter(50*ms, 400*ms)}, 200, 2 * s},
 		{"busy before the first ping", testLine{rate: thin, roundTrip: near, earlierBytes: 50_000}, 60, s},
+		{"with input", testLine{rate: thin, roundTrip: near, input: constant(5000)}, 200, s},
+		{"after a skipped first pong", testLine{rate: thin, roundTrip: near, skipsPongAt: 1}, 60, 2 * s},
+		{
+			"after an upload",
+			testLine{
+				rate: thin, roundTrip: near,
+				input: during(10*s, 20*s, 10_000, 0), uploadStart: 10 * s, uploadEnd: 20 * s,
+			},
+			200, s,
+		},
 		{"fast at first", testLine{rate: during(0, 20*s, fastLineRate, thinLineRate), roundTrip: near}, 200, s},
 	}
 	for _, tt := range tests {

@@ -33,6 +33,14 @@ func (c *windowClient) pong(payload string) {
 	c.wantFrame(ws.OpPong, nil)
 }
 
+// wantPing reads the window's ping with this number, and returns its payload.
+func (c *windowClient) wantPing(number uint8) string {
+	c.t.Helper()
+	payload := windowPingPayload(number)
+	c.wantFrame(ws.OpPing, payload[:])
+	return string(payload[:])
+}
+
 // sendAndRead passes one message of n bytes to the client.
 func (c *windowClient) sendAndRead(n int) {
 	c.t.Helper()
@@ -47,21 +55,23 @@ func (c *windowClient) makePingOverdue() {
 	c.server.do(func(l Loop) {
 		w := l.(*loop).connTable.findOpen(c.id).window()
 		w.pingedAt -= 2 * w.targetRoundTrip()
+		w.repeatAt = math.MaxInt64 // the tests decide when a ping is repeated
 	})
 }
 
-// stall leaves the client with an overdue ping, and with much output behind that.
-func (c *windowClient) stall() {
+// stall leaves the client with an overdue ping, and with much output behind that. It returns the
+// ping's payload.
+func (c *windowClient) stall() string {
 	c.t.Helper()
 	c.windowBytes()
-	c.wantFrame(ws.OpPing, []byte(windowPingPayload))
-	c.pong(windowPingPayload)
+	c.pong(c.wantPing(0))
 
 	c.sendAndRead(windowPingBytes)
 	c.windowBytes()
-	c.wantFrame(ws.OpPing, []byte(windowPingPayload))
+	ping := c.wantPing(1)
 	c.sendAndRead(windowPingBytes)
 	c.makePingOverdue()
+	return ping
 }
 
 func TestWindowClosesUntilThePongOfItsPing(t *testing.T) {
@@ -69,21 +79,58 @@ func TestWindowClosesUntilThePongOfItsPing(t *testing.T) {
 		t.Run(protocol, func(t *testing.T) {
 			c := joinWithWindow(t, Limits{}, protocol)
 
-			c.stall()
+			ping := c.stall()
 			c.pong("unsolicited")
 			if got := c.windowBytes(); got != 0 {
 				t.Fatalf("with an overdue ping, the window has %d bytes, want 0", got)
 			}
 
 			// The late pong starts a drain, which ends with the next pong.
-			c.pong(windowPingPayload)
+			c.pong(ping)
 			c.windowBytes()
-			c.wantFrame(ws.OpPing, []byte(windowPingPayload))
-			c.pong(windowPingPayload)
+			c.pong(c.wantPing(2))
 			if got := c.windowBytes(); got == 0 {
 				t.Error("the window stays closed after the client has caught up")
 			}
 		})
+	}
+}
+
+func TestWindowRepeatsASkippedPingAndCountsOneOfItsPongs(t *testing.T) {
+	c := joinWithWindow(t, Limits{}, "wamp.2.msgpack")
+	c.stall()
+	c.server.do(func(l Loop) { l.(*loop).connTable.findOpen(c.id).window().repeatAt = 0 })
+
+	c.pong("") // responds only to a later keep-alive ping
+	c.windowBytes()
+	repeated := c.wantPing(1)
+	c.pong(repeated)
+	c.windowBytes()
+	next := c.wantPing(2)
+
+	c.server.do(func(l Loop) { l.(*loop).connTable.findOpen(c.id).window().repeatAt = math.MaxInt64 })
+	c.pong(repeated)
+	if got := c.windowBytes(); got != 0 {
+		t.Errorf("after a second pong of the repeated ping, the window has %d bytes, want 0", got)
+	}
+
+	c.pong(next)
+	if got := c.windowBytes(); got == 0 {
+		t.Error("the window stays closed after the client has caught up")
+	}
+}
+
+func TestWindowOpensDuringAnUpload(t *testing.T) {
+	c := joinWithWindow(t, Limits{}, "wamp.2.msgpack")
+	c.stall()
+
+	for range windowPingBytes / 100 {
+		c.frame(ws.OpPong, true, make([]byte, 125))
+	}
+	c.pong("unsolicited")
+
+	if got := c.windowBytes(); got == 0 {
+		t.Error("the window stays closed although the client sends more than it gets")
 	}
 }
 
@@ -105,7 +152,7 @@ func TestWindowDoesNotLimitAPausedClient(t *testing.T) {
 func TestWindowPingsAClientWithoutPongsOnce(t *testing.T) {
 	c := joinWithWindow(t, Limits{}, "wamp.2.msgpack")
 	c.windowBytes()
-	c.wantFrame(ws.OpPing, []byte(windowPingPayload))
+	c.wantPing(0)
 	c.makePingOverdue()
 
 	for range 3 {
