@@ -70,11 +70,7 @@ func (n *Node) deliverLastEvents(callsDeadline time.Time) {
 		n.waitUntil(n.system.Now().Add(min(lastRequestsTimeout, n.timeUntil(callsDeadline))), done)
 	}
 
-	// The bridge stops first, because it could not tell a backend that an unread request has not
-	// run.
-	n.webHandlers.stopBridgeRequests()
-	n.waitUntil(n.system.Now().Add(lastRequestsTimeout), n.webHandlers.isBridgeIdle)
-
+	n.stopBridge()
 	n.enterLoneStage(worker.LoneDrainNoInput)
 	waitBriefly(func() bool { return n.holdsForAllWorkers(worker.HasFinishedLoneStage) })
 	for range mailboxRounds {

@@ -1,8 +1,14 @@
 package node
 
 import (
+	"io"
+	"net"
+	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
@@ -160,6 +166,64 @@ func TestDrainFailsHealthCheck(t *testing.T) {
 			c.conn.Close()
 		})
 	}
+}
+
+func TestDrainKeepsThePortOpenAfterAPassedHealthCheck(t *testing.T) {
+	t.Parallel()
+	n := run(t, embedderSettings{})
+	settle(t, n)
+	began := time.Now()
+	if !n.passesHealthCheck() {
+		t.Fatal("the health check of a ready node fails")
+	}
+
+	stopped := startDrain(t, n)
+	eventually(t, "the port closes", func() bool {
+		conn, err := net.Dial("tcp", n.server.Addrs()[1].String())
+		if err == nil {
+			conn.Close()
+		}
+		return err != nil
+	})
+
+	if open := time.Since(began); open < checkedRequestTime {
+		t.Errorf("the port closed %v after the check, want at least %v", open, checkedRequestTime)
+	}
+	<-stopped
+}
+
+// Status 502 would leave the outcome open, so that a backend could not repeat the request.
+func TestDrainInAClusterGivesEachPostAnOutcome(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 2, "--bridge", "realm1", "--workers", "3")
+	settle(t, nodes...)
+	url := "http://" + nodes[0].server.Addrs()[1].String() + "/publish"
+
+	var backends sync.WaitGroup
+	var published atomic.Int64
+	for range 24 {
+		backends.Go(func() {
+			web := http.Client{Transport: &http.Transport{}}
+			defer web.CloseIdleConnections()
+			for status := http.StatusOK; status == http.StatusOK; published.Add(1) {
+				response, err := web.Post(url, "application/json", strings.NewReader(`{"topic":"t.news"}`))
+				if err != nil { // the port has closed before the first request
+					return
+				}
+				text, _ := io.ReadAll(response.Body)
+				response.Body.Close()
+
+				status = response.StatusCode
+				if status != http.StatusOK && status != http.StatusServiceUnavailable {
+					t.Errorf("a publication got %d %s, want 200 or 503", status, text)
+				}
+			}
+		})
+	}
+	eventually(t, "the backends publish", func() bool { return published.Load() > 500 })
+
+	<-startDrain(t, nodes[0])
+	backends.Wait()
 }
 
 func TestLoneDrainDeliversAcknowledgedEvents(t *testing.T) {

@@ -123,6 +123,38 @@ func TestProxiesMoveABackendOnlyWhenItsNodeFreezes(t *testing.T) {
 	})
 }
 
+// Each new connection holds a local port for a minute, and can be reset by a node that stops.
+func TestProxiesReuseTheirConnectionsForRequests(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, start func(a, b *e2e.Node) *proxied) {
+		var connections sync.Map
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				connections.Store(r.RemoteAddr, true)
+			}
+			_, _ = io.Copy(io.Discard, r.Body)
+			_, _ = io.WriteString(w, "ok\n")
+		}))
+		t.Cleanup(server.Close)
+		other := httptest.NewServer(server.Config.Handler)
+		t.Cleanup(other.Close)
+		p := start(&e2e.Node{Client: server.Listener.Addr().String()},
+			&e2e.Node{Client: other.Listener.Addr().String()})
+
+		requests := 0
+		for range 5 {
+			requests += len(p.postAll("/publish", "event")) + len(p.postAll("/call", "call"))
+		}
+
+		count := 0
+		for range connections.Range {
+			count++
+		}
+		if count > requests/4 {
+			t.Errorf("%d requests took %d connections, want them to share a few", requests, count)
+		}
+	})
+}
+
 // nginx checks a node first, so no request fails on one that has frozen before.
 func TestNginxSendsNoRequestOfABackendToAFrozenNode(t *testing.T) {
 	e2e.NeedProcesses(t)
