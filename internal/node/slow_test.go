@@ -101,7 +101,13 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 				}
 				s := stats(cluster)
 				p := stats(nodes[0])
-				if p.Pauses > 1 { // a slow machine shows that the subscriber is stuck before any pause
+				maxPauses := uint64(1) // a slow machine shows that the subscriber is stuck before any pause
+				if !platform.HasLinuxCode {
+					// Without TCP statistics, the last write into the node's own socket buffer
+					// counts as reading, and can end the first pause.
+					maxPauses = 2
+				}
+				if p.Pauses > maxPauses {
 					t.Errorf("the publisher was paused %d times", p.Pauses)
 				}
 				if policy == "disconnect" {
