@@ -18,6 +18,7 @@ type httpBackends struct{ client backend.Client }
 // and templates.
 func (b *httpBackends) configure(
 	cfg *config.Config,
+	queueBytes int,
 	log *slog.Logger,
 	realms []route.RealmConfig,
 	templates []route.RealmTemplate,
@@ -27,6 +28,9 @@ func (b *httpBackends) configure(
 		var procedures []*route.HTTPProcedure
 		for _, x := range config.HTTPProceduresOf(cfg, realm.Name) {
 			entry := backendEntryOf(cfg, &x)
+			if queueBytes > 0 {
+				entry.QueueBytes = max(queueBytes, cfg.Limits.MessageBytes)
+			}
 			entries = append(entries, entry)
 			procedures = append(procedures, &route.HTTPProcedure{
 				HTTPProcedureKey: entry.Key,

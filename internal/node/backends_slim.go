@@ -14,7 +14,7 @@ import (
 // httpBackends is empty in a slim build, which rejects configurations with http_procedures.
 type httpBackends struct{}
 
-func (*httpBackends) configure(*config.Config, *slog.Logger, []route.RealmConfig, []route.RealmTemplate) {
+func (*httpBackends) configure(*config.Config, int, *slog.Logger, []route.RealmConfig, []route.RealmTemplate) {
 }
 
 func (*httpBackends) execEffect(*executor, *worker.Effect) {}

@@ -9,9 +9,9 @@ import (
 func TestBudgetsFollowTheMemoryLimit(t *testing.T) {
 	var l config.Limits
 	for memory, want := range map[int64]memoryBudgets{
-		0:         {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
-		256 << 20: {256 << 20 / 6, 32 << 20, 16 << 20, 64 << 20, 16 << 20, 64 << 20},
-		24 << 30:  {4 << 30, 3 << 30, 1536 << 20, 1 << 30, 256 << 20, 1 << 30},
+		0:         {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30, 128 << 20, 0},
+		256 << 20: {256 << 20 / 6, 32 << 20, 16 << 20, 64 << 20, 16 << 20, 64 << 20, 64 << 20, 256 << 20},
+		24 << 30:  {4 << 30, 3 << 30, 1536 << 20, 1 << 30, 256 << 20, 1 << 30, 128 << 20, 24 << 30},
 	} {
 		if got := newBudgets(&l, memory, 0); got != want {
 			t.Errorf("with %d: %+v", memory, got)
@@ -29,7 +29,8 @@ func TestBudgetsFollowTheMemoryLimit(t *testing.T) {
 	l.KeptBytes = 3
 	l.LinkTotalBytes = 4
 	l.HistoryBytes = 5
-	if got := newBudgets(&l, 256<<20, 0); got != (memoryBudgets{1, 2, 3, 4, 5, 6}) {
+	l.InputTotalBytes = 7
+	if got := newBudgets(&l, 256<<20, 0); got != (memoryBudgets{1, 2, 3, 4, 5, 6, 7, 256 << 20}) {
 		t.Errorf("configured budgets became %+v", got)
 	}
 }
@@ -37,8 +38,8 @@ func TestBudgetsFollowTheMemoryLimit(t *testing.T) {
 func TestBudgetsFollowTheMachineWithoutAMemoryLimit(t *testing.T) {
 	var l config.Limits
 	for machine, want := range map[int64]memoryBudgets{
-		512 << 20: {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
-		24 << 30:  {4 << 30, 256 << 20, 1536 << 20, 1 << 30, 256 << 20, 1 << 30},
+		512 << 20: {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30, 128 << 20, 0},
+		24 << 30:  {4 << 30, 256 << 20, 1536 << 20, 1 << 30, 256 << 20, 1 << 30, 128 << 20, 0},
 	} {
 		if got := newBudgets(&l, 0, machine); got != want {
 			t.Errorf("with %d: %+v", machine, got)

@@ -37,9 +37,9 @@ func newCountAndBytesPools(count, bytes int64) countAndBytesPools {
 }
 
 // newCalloutPools returns the callout pools of a worker. On a node with little memory, the limit
-// for stored messages shrinks with Limits.HeldBytes, but not below the maximum message size.
+// for stored messages shrinks with Limits.QueueBytes, but not below the maximum message size.
 func newCalloutPools(l *Limits) calloutPools {
-	bytes := int64(min(maxSuspendedMessageBytes, max(l.HeldBytes, l.MessageBytes)))
+	bytes := int64(max(l.queueBytes(maxSuspendedMessageBytes), l.MessageBytes))
 	return calloutPools{
 		allCallouts:   newCountAndBytesPools(maxCallouts, bytes),
 		loginCallouts: newCountAndBytesPools(maxCallouts/loginShareDivisor, bytes/loginShareDivisor),

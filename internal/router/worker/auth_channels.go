@@ -19,6 +19,7 @@ type connectionDetailsTable struct {
 	pendingLoginsBySlot map[uint32]*auth.Channel // the details of each connection whose login has not ended, by slot
 	// the size of the headers in pendingLoginsBySlot that exceed maxSmallHeaderBytes
 	largeHeaderBytes int
+	maxLargeBytes    int // the limit of largeHeaderBytes
 	// listenerNamesBySlot holds the name of each connection's listener, by slot. It outlasts the
 	// login, because a reload checks it. It grows only for listeners that have a name.
 	listenerNamesBySlot []string
@@ -31,7 +32,7 @@ func (t *connectionDetailsTable) add(slot uint32, c *auth.Channel) {
 		return
 	}
 	t.setListener(slot, c.Listener)
-	if t.largeHeaderBytes+chargedHeaderBytes(c) > maxLargeHeaderBytes {
+	if t.largeHeaderBytes+chargedHeaderBytes(c) > t.maxLargeBytes {
 		c.Headers = ""
 		c.HeadersDropped = true
 	}

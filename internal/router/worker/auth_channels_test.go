@@ -9,7 +9,7 @@ import (
 
 func TestLargeHeadersShareABudget(t *testing.T) {
 	var l loginState
-	l.init()
+	l.init(&Limits{})
 	large := strings.Repeat("x", 32<<10)
 	small := strings.Repeat("x", maxSmallHeaderBytes)
 	fitting := uint32(maxLargeHeaderBytes / len(large))

@@ -39,7 +39,8 @@ type loginState struct {
 	brokerFeatures, dealerFeatures []string // the features that WELCOME announces; never modified
 }
 
-func (l *loginState) init() {
+func (l *loginState) init(limits *Limits) {
+	l.channels.maxLargeBytes = limits.queueBytes(maxLargeHeaderBytes)
 	l.awaitingAuthenticate = map[uint32]pendingLogin{}
 	l.channels.pendingLoginsBySlot = map[uint32]*auth.Channel{}
 	l.keyWaits = map[uint32]*issuerKeyWait{}

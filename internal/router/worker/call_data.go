@@ -44,8 +44,9 @@ type callMemoryCharge struct {
 	bytes     int64
 }
 
-func (d *callDataPools) init(invocations *dealer.Invocations) {
-	rule := reserve.Rule{Limit: reserve.CapacityWithReserve(maxCallDataBytes), UserWeight: callDataUserWeight}
+func (d *callDataPools) init(invocations *dealer.Invocations, limits *Limits) {
+	bytes := int64(limits.queueBytes(maxCallDataBytes))
+	rule := reserve.Rule{Limit: reserve.CapacityWithReserve(bytes), UserWeight: callDataUserWeight}
 	d.progressiveCallPool.Rule = rule
 	d.reroutePool.Rule = rule
 	d.earlyCallPool.Rule = rule

@@ -208,7 +208,7 @@ func (rs *readScheduler) mayStart(slot uint32, r *scheduledRead) bool {
 
 func (rs *readScheduler) needsPause(slot uint32, s *sessionReads) bool {
 	if s.waitingBytes >= maxSessionWaitingReadBytes ||
-		(len(s.waiting) > 0 && rs.waitingBytes >= maxWorkerWaitingReadBytes) {
+		(len(s.waiting) > 0 && rs.waitingBytes >= rs.worker.limits.queueBytes(maxWorkerWaitingReadBytes)) {
 		return true
 	}
 	return len(s.running)+len(s.waiting) >= minConcurrentReads && rs.isAtCallLimit(slot)

@@ -37,6 +37,9 @@ const (
 	// maxBarrierMillis bounds options.x_barrier. A longer wait would only hide an outage from the
 	// client.
 	maxBarrierMillis = 60_000
+	// minQueueBytes is the lowest effective Limits.QueueBytes. It exceeds what one session can hold
+	// in any queue.
+	minQueueBytes = 2 << 20
 	// maxCachedTopics bounds the topics whose matches a worker caches.
 	maxCachedTopics = 4096
 )
@@ -82,6 +85,9 @@ type Limits struct {
 	// HeldBytes limits the output that waits behind payloads which are being transcoded in the
 	// background. It is capped at maxHeldOutputBytes.
 	HeldBytes int
+	// QueueBytes caps each of the worker's queues and pools that otherwise has a fixed size in
+	// bytes. 0 means no cap.
+	QueueBytes int
 
 	// MinReadRate is the default of route.SessionLimits.MinReadRate.
 	MinReadRate int
@@ -90,6 +96,14 @@ type Limits struct {
 	// SkipLatePeers makes publishers wait for a late peer only in a transfer, and kept
 	// subscriptions and history reads not at all.
 	SkipLatePeers bool
+}
+
+// queueBytes returns the size of a queue or pool that has maxBytes on a node with enough memory.
+func (l *Limits) queueBytes(maxBytes int) int {
+	if l.QueueBytes == 0 {
+		return maxBytes
+	}
+	return min(maxBytes, max(l.QueueBytes, minQueueBytes))
 }
 
 func (l Limits) withDefaults() Limits {

@@ -47,7 +47,8 @@ type presenceRooms struct {
 	quarantine  *quarantine
 	transcoding *transcodingState
 	stats       *Stats
-	workerCount int
+
+	listBytesPerUpdate int // this worker's share of maxMemberListBytes
 
 	byName map[roomName]*presenceRoom
 	byID   map[uint64]*presenceRoom

@@ -39,7 +39,7 @@ func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 
 	var audiences [numPresenceForms][wamp.SerializerBound][]*presenceMember
 	var waiting *presenceMember
-	listBytesLeft := maxMemberListBytes / r.workerCount
+	listBytesLeft := r.listBytesPerUpdate
 	for _, m := range room.members {
 		if r.completePartialList(m, u) {
 			to := &audiences[presencePayloadCompletion][r.sessions.receivers[m.slot].serializer]

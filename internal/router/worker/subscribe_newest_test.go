@@ -59,6 +59,52 @@ func TestNewestIsBounded(t *testing.T) {
 	}
 }
 
+func TestUnsubscribeRemovesOnlyItsOwnOverdueTopics(t *testing.T) {
+	const subscriptions, topicsEach = 10, 3
+	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	feed := c.Join("feed", 0, 0, wamp.JSON)
+	viewer := c.Join("viewer", 0, 0, wamp.JSON)
+	windowBytes := 0
+	c.Nodes[0].Workers[0].SetWindowBytes(func(worker.Conn) int { return windowBytes })
+
+	var ids [subscriptions]uint64
+	for i := range ids {
+		viewer.Received = nil
+		c.SendAndSettle(viewer, fmt.Sprintf(`[32,1,{"match":"prefix","x_newest":100},"list%d."]`, i))
+		if _, err := fmt.Sscanf(viewer.Received[0], "[33,1,%d]", &ids[i]); err != nil {
+			t.Fatalf("subscribing got %q: %v", viewer.Received, err)
+		}
+	}
+
+	var want []string
+	for row := range topicsEach {
+		for i := range ids {
+			topic := fmt.Sprintf("list%d.row%d", i, row)
+			c.SendAndSettle(feed, fmt.Sprintf(`[16,1,{},%q]`, topic))
+			if i%3 == 0 {
+				want = append(want, topic)
+			}
+		}
+	}
+
+	for i, id := range ids {
+		if i%3 != 0 {
+			c.SendAndSettle(viewer, fmt.Sprintf(`[34,1,%d]`, id))
+		}
+	}
+	viewer.Received = nil
+	windowBytes = 1 // one event at a time
+	for range subscriptions * topicsEach {
+		c.Now += int64(50 * time.Millisecond)
+		c.FeedAllWorkers(worker.Input{Kind: worker.InTick})
+		c.Settle()
+	}
+
+	if !slices.EqualFunc(viewer.Received, want, strings.Contains) {
+		t.Errorf("the viewer got %q, want the events of %q", viewer.Received, want)
+	}
+}
+
 // Subscribers that wait for the same event get it in one fanout per serializer.
 func TestNewestIsSentOnce(t *testing.T) {
 	b := routertest.NewBench(t, 1)

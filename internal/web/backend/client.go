@@ -23,6 +23,7 @@ type Entry struct {
 	Timeout          time.Duration // includes the time in the queue
 	Concurrency      int
 	QueueLength      int
+	QueueBytes       int // lowers the limit on the arguments of queued calls, unless it is 0
 	MaxResponseBytes int
 	ServesAuthorizer bool // a part of Concurrency is reserved for rechecks
 	IsPaced          bool // recent responses also limit the router's own calls

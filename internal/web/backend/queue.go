@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"container/list"
 
 	"kleeblatt/internal/base/reserve"
@@ -19,9 +20,10 @@ type fairQueue struct {
 	waiting, running, payloadBytes reserve.Pool
 }
 
-func (q *fairQueue) setLength(length int) {
-	q.waiting.Rule = reserve.Rule{Limit: int64(length), UserWeight: reserve.SlotPoolUserWeight}
-	q.payloadBytes.Rule = reserve.NewSlotPool(maxPayloadBytes).Rule
+func (q *fairQueue) setLimits(entry *Entry) {
+	q.waiting.Rule = reserve.Rule{Limit: int64(entry.QueueLength), UserWeight: reserve.SlotPoolUserWeight}
+	bytes := min(cmp.Or(entry.QueueBytes, maxPayloadBytes), maxPayloadBytes)
+	q.payloadBytes.Rule = reserve.NewSlotPool(int64(bytes)).Rule
 }
 
 // add appends a job, unless the queue or its owner's share is full.

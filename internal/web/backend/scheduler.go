@@ -34,7 +34,7 @@ func (s *scheduler) configure(entry Entry) {
 	}
 
 	for _, q := range s.queues() {
-		q.setLength(entry.QueueLength)
+		q.setLimits(&entry)
 	}
 }
 
