@@ -1,10 +1,8 @@
 package client
 
 import (
-	"cmp"
 	"container/list"
 	"context"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -190,7 +188,7 @@ func (c Connection) AwaitSendCapacity(ctx context.Context) error {
 	}
 	defer stop()
 
-	return s.awaitTurnOrSignal(ctx, nil, ready)
+	return s.awaitSignal(ctx, ready)
 }
 
 // sendBulkRequest is like sendRequest, and calls onQueued, which may be nil, after a success. That
@@ -220,37 +218,11 @@ func (s *session) sendBulkRequest(
 	return requestID, err
 }
 
-// newTurns returns a semaphore for the calls of bulk work. It leaves a quarter of the router's
-// limit to other calls.
-func newTurns(callLimit uint64) chan struct{} {
-	callLimit = min(cmp.Or(callLimit, fallbackCallLimit), math.MaxInt32)
-	return make(chan struct{}, max(callLimit*3/4, 1))
-}
-
-// TakeTurn waits until bulk work may have another call in flight. After a success, the caller must
-// call EndTurn. If the session ends or is replaced first, the error is [ErrNotSent].
-func (c Connection) TakeTurn(ctx context.Context) error {
-	select {
-	case c.session.turns <- struct{}{}:
-		return nil
-	default:
-		return c.session.awaitTurnOrSignal(ctx, c.session.turns, nil)
-	}
-}
-
-// EndTurn passes a turn on to the call that has waited longest.
-func (c Connection) EndTurn() { <-c.session.turns }
-
-// HasFreeTurn reports whether TakeTurn would return at once.
-func (c Connection) HasFreeTurn() bool { return len(c.session.turns) < cap(c.session.turns) }
-
-func (s *session) awaitTurnOrSignal(ctx context.Context, turns chan<- struct{}, signal <-chan struct{}) error {
+func (s *session) awaitSignal(ctx context.Context, signal <-chan struct{}) error {
 	stuck := s.client.backlog.beginResponseWait()
 	defer s.client.backlog.endResponseWait()
 
 	select {
-	case turns <- struct{}{}:
-		return nil
 	case <-signal:
 		return nil
 	case <-stuck:

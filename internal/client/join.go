@@ -153,7 +153,7 @@ func (s *session) onWelcome(m *codec.Message, verifier string) error {
 	s.routerSupportsVolatile = slices.Contains(w.BrokerFeatures, wamp.OptionVolatile)
 	s.routerSupportsPresence = slices.Contains(w.BrokerFeatures, wamp.OptionPresence)
 	s.routerSupportsResumableCalls = slices.Contains(w.DealerFeatures, wamp.OptionRun)
-	s.turns = newTurns(w.Limits.Calls)
+	s.turns.setCallLimit(w.Limits.Calls)
 
 	if out := s.sharedConn(); w.Limits.MessageBytes > 0 {
 		transportLimit := cmp.Or(out.routerMaxMessageBytes, maxMessageBytes)

@@ -172,6 +172,7 @@ func TestDrainKeepsThePortOpenAfterAPassedHealthCheck(t *testing.T) {
 	t.Parallel()
 	n := run(t, embedderSettings{})
 	settle(t, n)
+	address := n.server.Addrs()[0].String()
 	began := time.Now()
 	if !n.passesHealthCheck() {
 		t.Fatal("the health check of a ready node fails")
@@ -179,7 +180,7 @@ func TestDrainKeepsThePortOpenAfterAPassedHealthCheck(t *testing.T) {
 
 	stopped := startDrain(t, n)
 	eventually(t, "the port closes", func() bool {
-		conn, err := net.Dial("tcp", n.server.Addrs()[1].String())
+		conn, err := net.Dial("tcp", address)
 		if err == nil {
 			conn.Close()
 		}
@@ -195,8 +196,7 @@ func TestDrainKeepsThePortOpenAfterAPassedHealthCheck(t *testing.T) {
 // Status 502 would leave the outcome open, so that a backend could not repeat the request.
 func TestDrainInAClusterGivesEachPostAnOutcome(t *testing.T) {
 	t.Parallel()
-	nodes := runCluster(t, 2, "--bridge", "realm1", "--workers", "3")
-	settle(t, nodes...)
+	nodes := runCluster(t, 2, "--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1")
 	url := "http://" + nodes[0].server.Addrs()[1].String() + "/publish"
 
 	var backends sync.WaitGroup

@@ -45,6 +45,9 @@ func DealerFeatures() []string {
 	}
 }
 
+// LimitsSubscriptionID is the subscription id in the events of OptionLimitChanges.
+const LimitsSubscriptionID = 7_436_462_696_720_749
+
 // clientFeatureKeys lists the client features that the router reads from HELLO, in the order of
 // their bits.
 var clientFeatureKeys = [...]struct {
@@ -62,6 +65,7 @@ var clientFeatureKeys = [...]struct {
 	{FeaturePayloadPassthru, "payload_passthru_mode"},
 	{FeaturePublishedDetails, OptionPublishedDetails},
 	{FeatureStoredValue, OptionStoredValue},
+	{FeatureLimitChanges, OptionLimitChanges},
 }
 
 // ParseFeature returns the bit of a key in HELLO.Details.roles.<role>.features, or false for a

@@ -21,14 +21,13 @@ export const fullShare = 0.95;
 export class ChangeAllowance {
   /** Resolves when the changes that are held back may try again. */
   refilled?: Promise<void>;
+  /** Each function removes itself, sends its UNSUBSCRIBE if that is still needed, and reports whether it was. */
+  readonly heldUnsubscribes = new Set<() => boolean>();
 
   #host: AllowanceHost;
   #fullAt = 0;
   /** While changes are held back, the allowance stays as it was at this time, so that no later one overtakes them. */
   #heldAt = 0;
-  /** The UNSUBSCRIBEs that wait for `refilled`. */
-  #heldUnsubscribes = 0;
-  #reservedUnsubscribes = 0;
 
   constructor(host: AllowanceHost) {
     this.#host = host;
@@ -40,24 +39,20 @@ export class ChangeAllowance {
     this.#fullAt = Math.max(this.#fullAt, performance.now()) + changes * interval;
   }
 
-  /** Lets one held UNSUBSCRIBE follow a new subscription, so that the session's subscriptions do not pile up. */
-  reserveUnsubscribe(): void {
-    if (this.#reservedUnsubscribes >= this.#heldUnsubscribes) return;
-    this.#reservedUnsubscribes++;
-    this.chargeChanges(1);
+  /** Adopts new limits. Like the node, it keeps the number of used changes, up to the new burst. */
+  setLimits(limits: Dict): void {
+    const {details} = this.#host;
+    const used = (this.#fullAt - performance.now()) / details.x_limits?.change_interval;
+    details.x_limits = {...details.x_limits, ...limits};
+    this.#fullAt = 0;
+    if (used > 0) this.chargeChanges(Math.min(used, limits.change_burst));
   }
 
-  /** Reports whether an UNSUBSCRIBE must wait. Otherwise it uses up a reservation, if there is one. */
-  holdsUnsubscribe(): boolean {
-    if (this.#reservedUnsubscribes) {
-      this.#reservedUnsubscribes--;
-      this.chargeChanges(-1);
-      return false;
+  /** Sends one held UNSUBSCRIBE ahead of a new subscription, which the session's limit might otherwise refuse. */
+  makeRoom(): void {
+    for (const send of this.heldUnsubscribes) {
+      if (send()) return;
     }
-
-    const isHeld = this.holdsBack(backgroundShare);
-    if (isHeld) this.#heldUnsubscribes++;
-    return isHeld;
   }
 
   /** Reports whether a change must wait, because this share of the allowance is used. */
@@ -72,7 +67,6 @@ export class ChangeAllowance {
       this.refilled = timers.sleep(Math.max(interval, 50)).then(() => {
         this.#heldAt = 0;
         this.#host.onrefill();
-        this.#heldUnsubscribes = 0; // they ask again
       });
     }
     return isUsedUp;

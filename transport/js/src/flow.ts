@@ -56,7 +56,7 @@ export class Flow {
   /** All bytes that no ping has confirmed, and the time at which the line began to transfer them. */
   #unconfirmedBytes = 0;
   #busySince = 0;
-  /** The calls that have a turn or wait for one. */
+  /** The calls that have a turn. */
   #calls = 0;
   #turnWaiters: (() => void)[] = [];
   #host: FlowHost;
@@ -104,15 +104,21 @@ export class Flow {
 
   /** Runs an action as soon as it may have a call in flight: synchronously, if a turn is free. */
   async withTurn<T>(action: () => Promise<T>): Promise<T> {
-    const isFree = this.hasFreeTurn;
-    this.#calls++;
-    if (!isFree) await new Promise<void>((resolve) => this.#turnWaiters.push(resolve));
+    if (this.hasFreeTurn) this.#calls++;
+    else await new Promise<void>((resolve) => this.#turnWaiters.push(resolve));
 
     try {
       return await action();
     } finally {
       this.#calls--;
-      this.#turnWaiters.shift()?.();
+      this.grantFreeTurns();
+    }
+  }
+
+  grantFreeTurns(): void {
+    while (this.#turnWaiters.length && this.hasFreeTurn) {
+      this.#calls++;
+      this.#turnWaiters.shift()!();
     }
   }
 

@@ -201,6 +201,7 @@ export class Memberships {
     const subscribe = () => {
       if (!membership.listeners.size) return undefined;
       membership.joinCount++;
+      connection.allowance.makeRoom();
       const options = {
         x_presence: newState ?? membership.state,
         x_complete: true,

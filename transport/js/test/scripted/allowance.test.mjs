@@ -12,7 +12,7 @@ function announce(c, interval) {
     n.intercept = (s, m) => {
       if (m[0] !== 1) return false;
       n.sessions.add(s);
-      s.send(2, s.id, {roles: {broker: {features: {x_resume: true}}}, x_limits: {change_burst: burst, change_interval: interval}});
+      s.send(2, s.id, {roles: {broker: {features: {x_resume: true, x_presence: true}}}, x_limits: {change_burst: burst, change_interval: interval}});
       return true;
     };
   }
@@ -168,5 +168,36 @@ for (const [name, leave] of Object.entries({
     const subscribedBefore = new Set(rowsOf(c.nodes[0]));
     assert.deepEqual(restored().slice(0, 150), upTo(150));
     assert.ok(restored().every((row) => subscribedBefore.has(row)));
+  });
+}
+
+await test("a held UNSUBSCRIBE precedes each new subscription and presence", async (c) => {
+  announce(c, never);
+  const {session} = await open(c);
+  const [node] = c.nodes;
+  const rows = await Promise.all(subscribeRows(session, upTo(80)));
+  for (const row of rows) row.unsubscribe();
+  await roundTrip(session);
+  const before = node.heard.length;
+
+  Promise.allSettled([session.subscribe("com.chat", ignore), session.presence("com.room", ignore)]);
+  await roundTrip(session);
+
+  const changes = node.heard.slice(before).filter((m) => m[0] === 32 || (m[0] === 34 && m[2] > 2));
+  assert.deepEqual(changes.map((m) => m[0]), [34, 32, 34, 32]);
+});
+
+for (const interval of [1, 0]) {
+  await test(`waiting subscriptions follow a new interval of ${interval}`, async (c) => {
+    announce(c, 1000);
+    const {session} = await open(c);
+    const subscribed = Promise.all(subscribeRows(session, upTo(500)));
+    await roundTrip(session);
+
+    const limits = {calls: 100, change_burst: interval && burst, change_interval: interval};
+    for (const s of c.nodes[0].sessions) s.send(36, 7436462696720749, 1, {}, [limits]);
+
+    await subscribed;
+    assert.deepEqual(rowsOf(c.nodes[0]), upTo(500));
   });
 }

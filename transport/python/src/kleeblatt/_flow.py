@@ -57,16 +57,21 @@ class Turns:
     """Limits the calls of bulk work that are in flight. It leaves a quarter of the node's limit to other calls."""
 
     def __init__(self, call_limit: int) -> None:
-        self._free = max(call_limit * 3 // 4, 1)
+        self._taken = 0
         self._waiters: deque[asyncio.Future[None]] = deque()
+        self.set_call_limit(call_limit)
+
+    def set_call_limit(self, call_limit: int) -> None:
+        self._limit = max(call_limit * 3 // 4, 1)
+        self._grant_free_turns()
 
     @property
     def has_free(self) -> bool:
-        return self._free > 0
+        return self._taken < self._limit
 
     async def __aenter__(self) -> None:
-        if self._free:
-            self._free -= 1
+        if self.has_free:
+            self._taken += 1
             return
         turn = asyncio.get_running_loop().create_future()
         self._waiters.append(turn)
@@ -81,9 +86,12 @@ class Turns:
         self._pass_on()
 
     def _pass_on(self) -> None:
-        while self._waiters:
+        self._taken -= 1
+        self._grant_free_turns()
+
+    def _grant_free_turns(self) -> None:
+        while self._waiters and self.has_free:
             turn = self._waiters.popleft()
             if not turn.done():
+                self._taken += 1
                 resolve(turn)
-                return
-        self._free += 1
