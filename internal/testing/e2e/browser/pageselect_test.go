@@ -3,14 +3,17 @@
 package browser
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/wamp"
 )
 
 // openAsOperator opens the status page at an address, and enters the full token of e2e.DebugFlags.
@@ -26,9 +29,87 @@ func (b *browser) goTo(hash string) {
 	b.eval(fmt.Sprintf(`location.hash = %q`, hash))
 }
 
+// awaitFigure waits until the details show a positive figure for a term.
+func (b *browser) awaitFigure(term string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf(`[...document.querySelectorAll("#detail dt")].some((dt) =>
+		dt.innerText === %q && /[1-9]/.test(dt.nextSibling.innerText))`, term))
+}
+
 func loginAs(t *testing.T, n *e2e.Node, user string) *client.Client {
 	t.Helper()
 	return e2e.DebugLogin(t, n.WS(), user, time.Now().Add(10*time.Minute))
+}
+
+// An operator finds the traffic of a topic and a procedure that are in no top list, and of the
+// patterns that match them.
+func TestPageFindsAnyURIInBrowser(t *testing.T) {
+	const busyURIs = 230
+	c := e2e.StartCluster(t, 2, e2e.DebugFlags(t)...)
+	b := startBrowser(t)
+
+	bob := loginAs(t, c.Nodes[1], "bob")
+	for pattern, match := range map[string]wamp.Match{
+		"app.":       wamp.Prefix,
+		"app..rare":  wamp.Wildcard,
+		"app.x.rare": wamp.Prefix,
+	} {
+		if _, err := bob.Subscribe(t.Context(), pattern, match, func(client.Event) {}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	respond := func(context.Context, *client.Invocation) (client.Payload, error) { return client.Payload{}, nil }
+	if _, err := bob.Register(t.Context(), "app.", &client.RegisterOptions{Match: wamp.Prefix}, respond); err != nil {
+		t.Fatal(err)
+	}
+	ann := loginAs(t, c.Nodes[0], "ann")
+	used := 1 // the busy URIs fill the top lists first
+	repeat(t, func() {
+		var group sync.WaitGroup
+		for range 10 {
+			uri := fmt.Sprint("app.busy.", used%busyURIs)
+			if used%(3*busyURIs) == 0 {
+				uri = "app.x.rare"
+			}
+			used++
+			ann.Publish(t.Context(), uri, client.Payload{}, nil)
+			group.Go(func() { ann.Call(t.Context(), uri, client.Payload{}, nil) })
+		}
+		group.Wait()
+	})
+	b.openAsOperator(c.Nodes[0].Admin)
+
+	for view, rate := range map[string]string{"topics": "Published/s", "procedures": "Calls/s"} {
+		b.goTo(view + "?q=X.RARE")
+		b.await(`!document.querySelector("#` + view + `-table").innerText.includes("Only the top")`)
+		b.await(`[...document.querySelectorAll("#` + view + `-table tbody tr")].some((tr) =>
+			tr.cells[0].innerText === "app.x.rare" && /[1-9]/.test(tr.cells[2].innerText))`)
+		b.picture("filtered-" + view)
+
+		// The details do not depend on the rows of the table.
+		b.goTo(view + "?q=none&select=realm1+app.x.rare")
+		b.awaitFigure(rate)
+
+		b.goTo(view + "?q=none&select=realm1+app.+prefix")
+		b.awaitText("#detail", "Traffic of all matching URIs")
+		b.awaitFigure(rate)
+		b.awaitText(`#detail a[href^="#sessions"]`, "bob")
+		b.picture("pattern-of-" + view)
+	}
+
+	for _, pattern := range []string{"app..rare+wildcard", "app.x.rare+prefix"} {
+		b.goTo("topics?q=rare")
+		b.click(fmt.Sprintf(`#topics-table a[href$=%q]`, pattern))
+		b.awaitText("#detail-title", strings.Replace(pattern, "+", " (", 1))
+		b.awaitFigure("Delivered/s")
+		b.awaitText(`#detail a[href^="#sessions"]`, "bob")
+	}
+
+	b.goTo("explain?realm=realm1&uri=app..rare")
+	b.awaitText("#explanation", `on n2 (wildcard subscription to "app..rare")`)
+
+	b.goTo("topics")
+	b.awaitText("#topics-table", "Only the top 200")
 }
 
 // An operator follows the links from a node to its sessions, and from a topic to its subscribers.
