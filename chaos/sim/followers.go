@@ -18,6 +18,7 @@ import (
 //     handler of the topic in its session loses none.
 //   - It ends with the last value.
 //   - A value has the same version everywhere, and a later value has a higher one.
+//   - A value stays retained if its session has sent it right behind a clear.
 
 const (
 	ruleFollowers = "followers start with the retained value, and go on from there"
@@ -113,6 +114,35 @@ func playFollowerRounds(w *World) {
 		r := &pageRound{world: w, topic: fmt.Sprint("banner.", i)}
 		r.play()
 	}
+
+	for i, x := range w.sites {
+		clearAndPublish(w, x, i, fmt.Sprint("door.", i))
+	}
+}
+
+// clearAndPublish lets a session of the given event loop clear a topic and retain a value without
+// waiting in between, and checks that a new page gets that value.
+func clearAndPublish(w *World, at *site, loop int, topic string) {
+	const oldValue, newValue = 1, 2
+
+	service := w.connectJSON(at, "realm1")
+	service.conn.preferredLoop = new(loop)
+	service.request(nil, wamp.Publish, `{"retain":true},%q,[%d]`, topic, oldValue)
+	w.advanceRandomTime(time.Second, time.Second)
+
+	service.request(func([]any) {}, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRetainedClear, topic)
+	service.request(nil, wamp.Publish, `{"retain":true},%q,[%d]`, topic, newValue)
+	w.advanceRandomTime(2*time.Second, 2*time.Second)
+
+	page := (&pageRound{world: w, topic: topic}).openPage(pickRandom(w.random, w.sites))
+	w.advanceRandomTime(time.Second, time.Second)
+	if page.value != newValue {
+		w.reportViolation("a new page gets the value %d of %s, but %d was retained right behind a clear",
+			page.value, topic, newValue)
+	}
+
+	service.conn.close()
+	page.client.conn.close()
 }
 
 func (r *followerRound) play() {

@@ -110,4 +110,10 @@ var valueMutants = []mutant{
 		"return out",
 		"values: the winner against a local publication is not replicated",
 	},
+	{
+		"internal/router/metaapi/retained.go",
+		"ClearRetained(q.Realm, q.URI, q.Version)",
+		"ClearRetained(q.Realm, q.URI, 0)",
+		"followers: a clear deletes the value that follows it",
+	},
 }

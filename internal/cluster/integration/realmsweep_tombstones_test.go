@@ -27,7 +27,7 @@ func holdMeeting(w *simtest.TenantWorld, node, number int) string {
 func clearTopic(w *simtest.TenantWorld, node int, realm string) (refusal string) {
 	n := w.Nodes[node]
 	n.Later(0, func() {
-		if limit := n.Cluster().ClearRetained(realm, "t"); limit != route.NoLimit {
+		if limit := n.Cluster().ClearRetained(realm, "t", 0); limit != route.NoLimit {
 			refusal = limit.String()
 		}
 	})

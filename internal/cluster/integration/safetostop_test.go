@@ -52,7 +52,7 @@ func (w *durableWorld) listObstacles(name string) (text string) {
 
 func (w *durableWorld) clearRetained(name, topic string) {
 	n := w.node(name)
-	n.Later(0, func() { n.Cluster().ClearRetained("realm1", topic) })
+	n.Later(0, func() { n.Cluster().ClearRetained("realm1", topic, 0) })
 	w.Run()
 }
 

@@ -56,7 +56,7 @@ func TestLongerLifetimeBringsNothingBack(t *testing.T) {
 	w.retain("a", "t.2", "current")
 	w.publish("a", "realm1", "", "room.1", "current")
 	w.stop("b")
-	w.node("a").Later(0, func() { w.node("a").Cluster().ClearRetained("realm1", "t.1") })
+	w.node("a").Later(0, func() { w.node("a").Cluster().ClearRetained("realm1", "t.1", 0) })
 	w.Run()
 	w.stop("a")
 	delete(w.disks, "a") // with the tombstone, which ends soon after the event

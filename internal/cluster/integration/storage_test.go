@@ -203,7 +203,7 @@ func (w *durableWorld) fill(node string) {
 	w.retain(node, "t.2", "cleared")
 	w.node(node).Later(0, func() {
 		c := w.node(node).Cluster()
-		c.ClearRetained("realm1", "t.2")
+		c.ClearRetained("realm1", "t.2", 0)
 		c.Revoke(joe, func(replica.Result) {})
 	})
 	w.publish(node, "realm1", "", "log", "1", "2", "3", "4")

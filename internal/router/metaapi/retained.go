@@ -26,7 +26,7 @@ const (
 )
 
 func (s *Service) clearRetained(q *route.Query, respond func(route.Response)) {
-	if s.cluster.ClearRetained(q.Realm, q.URI) != route.NoLimit {
+	if s.cluster.ClearRetained(q.Realm, q.URI, q.Version) != route.NoLimit {
 		respond(route.Response{
 			Err:  wamp.ErrUnavailable,
 			Text: "cannot clear " + wamp.Quoted(q.URI) + ": " + tombstoneLimitText,

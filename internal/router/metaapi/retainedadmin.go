@@ -165,7 +165,7 @@ func (s *Service) clearRetainedTopics(realm string, topics []string) (int, error
 		if r != nil && slices.ContainsFunc(r.Retained().Of(topic), isLive) {
 			n++
 		}
-		if s.cluster.ClearRetained(realm, topic) != route.NoLimit {
+		if s.cluster.ClearRetained(realm, topic, 0) != route.NoLimit {
 			return n, fmt.Errorf("stopped at %s, which was not cleared: %s", wamp.Quoted(topic), tombstoneLimitText)
 		}
 	}

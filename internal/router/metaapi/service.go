@@ -35,7 +35,7 @@ type Cluster interface {
 	Forget(name string) bool
 	HasFailedHandover(name string) bool
 	GatherSettings(done func(checksums map[string]map[string]uint64))
-	ClearRetained(realm, topic string) route.Limit
+	ClearRetained(realm, topic string, version uint64) route.Limit
 	Revoke(k revocation.Key, done func(replica.Result)) error
 	RecheckUser(realm, authID string, done func(replica.Result))
 	StartRecheck(realm, authID string, done func(stored, of int, unconfirmed []string)) error

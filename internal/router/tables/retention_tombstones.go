@@ -75,9 +75,9 @@ func hasNewerClearTombstone(r *route.Realm, topic string, e *broker.RetainedEven
 }
 
 // Clear deletes the retained events of a topic. It writes a tombstone even if this node has no such
-// events, because another node may have some. The parameter clock must be later than every hybrid
-// clock value that this node has seen. If a limit prevents the tombstone, Clear returns that limit
-// and deletes nothing.
+// events, because another node may have some. The parameter clock is the tombstone's version, and
+// newer events stay. If a limit prevents the tombstone, Clear returns that limit and deletes
+// nothing.
 func (ret *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]Effect, route.Limit) {
 	f := wire.Frame{
 		Kind:       wire.Publish,
@@ -97,6 +97,10 @@ func (ret *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]
 	r, e := ret.parseLocalEvent(&x)
 	if e == nil {
 		return out, route.NoLimit
+	}
+
+	if ahead := eventAhead(r, e, e); ahead != nil {
+		return ret.replicateWinner(ahead, out), route.NoLimit
 	}
 
 	if !slices.ContainsFunc(r.Retained().Of(topic), isClearTombstone) {

@@ -97,6 +97,7 @@ func (w *Worker) sendSharedEvents(
 	at := len(w.arena)
 	w.arena = codec.AppendEventHead(w.arena, a.serializer, a.entry.ID, f.ID, &w.fanout.eventDetails, p.N)
 	e := Effect{Kind: FxFanout, Conns: a.conns, Bytes: slices.Clip(w.arena[at:])}
+	e.Urgent = w.retainedValues.isUrgentValue(f, a.entry)
 	e.Token = w.sharePayload(sharedPayload{
 		reservedHeadBytes:    len(e.Bytes),
 		realm:                realm,
