@@ -3,15 +3,16 @@ package client
 import (
 	"slices"
 
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
 // This file requests the retained events again for handlers that may have missed a value.
 //
-// After a planned move or a resume, a handler has probably missed nothing. But a retained event can
+// After a planned move, and with keep, a handler needs every live event. But a retained event can
 // overtake live ones, and the handler would go back to older values. The first request is therefore
-// a probe, whose events are not delivered. A second one follows only if one of those does not
-// arrive as a live event either.
+// a probe, whose events are not delivered. A second one follows for those that do not arrive as
+// live events either.
 //
 // In the end, the client lists the values that the new session has not confirmed. The router knows
 // which of them are gone.
@@ -60,14 +61,16 @@ func (s *session) confirmAllRetainedArrived(sub *Subscription) {
 
 // updateStaleness decides at a new session's SUBSCRIBED whether the retained events have yet to be
 // requested. sub.session is still the previous session. The caller holds client.mu.
-func (sub *Subscription) updateStaleness(resumed, requestedRetained bool) {
-	wasProbing := sub.retainedFilter.endProbe()
+func (sub *Subscription) updateStaleness(requestedRetained bool) {
+	wasProbing := sub.retainedFilter.endProbe(false)
 	wasInterrupted := sub.isStale || sub.retainedEventsPending || wasProbing
 
 	// A move or a resume loses no event, but it can lose a correction or a cleared event.
 	isMove := sub.session != nil && sub.session.isReplaced
 	sub.isStale = sub.retainedFilter != nil && !requestedRetained
-	sub.needsProbe = isMove || (resumed && !wasInterrupted)
+
+	// On a slow line, the probe of a pattern may never end, so it is not repeated.
+	sub.needsProbe = isMove || (sub.isKept && (sub.match == wamp.Exact || !wasInterrupted))
 
 	// Any other subscription requests the retained events in each session.
 	sub.retainedEventsPending = requestedRetained && sub.isKept
@@ -79,7 +82,7 @@ func (s *session) markStale(id uint64) {
 	handlers := s.handlersOf(id)
 	for _, sub := range handlers {
 		sub.isStale = sub.retainedFilter != nil
-		sub.needsProbe = false
+		sub.needsProbe = true
 	}
 	for _, sub := range handlers {
 		s.recoverRetained(sub)
@@ -204,7 +207,7 @@ func (s *session) finishProbe(id uint64, handlers []*Subscription, err error) {
 
 	for _, sub := range handlers {
 		sub.isStale = sub.isStale || err != nil || lacksEvent(sub)
-		sub.retainedFilter.endProbe()
+		sub.retainedFilter.endProbe(err == nil)
 	}
 	s.continueRecovery(id)
 }

@@ -16,6 +16,8 @@ interface Value {
   source: number;
   /** The latest session that has sent a value of the topic, and that therefore reports its end. */
   confirmedBy: number;
+  /** It came as a retained event, and the live events that it has overtaken are skipped. */
+  hidesOlder: boolean;
   /** An event without a version has followed. */
   isFollowed?: boolean;
 }
@@ -52,12 +54,16 @@ export class DeliveredEvents {
     // The last value has lost a race, or was a premature testament.
     if (version >= last.version) return isNew || last.id !== id;
 
-    // An older value can be the stored one, unless an earlier session has skipped it for a newer one.
-    const wasSkipped = this.#newest && last.source !== source && last.version - version < versionsPerMinute;
-    return isNew && !wasSkipped;
+    // An older value can be the stored one, unless it was skipped for the last one. Within a session, the router
+    // knows the last value, and sends a correction if that has lost.
+    const isSameSession = last.source === source;
+    if (retained && isSameSession) return isNew && !!details.x_correction;
+    const wasSkipped = (last.hidesOlder && !retained) || (this.#newest && !isSameSession);
+    return isNew && !(wasSkipped && last.version - version < versionsPerMinute);
   }
 
-  add({topic, publication, details}: api.Event, source: number): void {
+  /** With `keep`, a listener skips only the events before its first value of a topic. */
+  add({topic, publication, details}: api.Event, source: number, keep?: boolean): void {
     const {_ver: version, _original: id = publication, _cleared: cleared, retained}: Dict = details;
     const last = this.#values.get(topic);
     const ids = retained ? this.#retained : this.#live;
@@ -69,7 +75,8 @@ export class DeliveredEvents {
         this.#values.clear();
         this.#hasForgotten = true;
       }
-      this.#values.set(topic, {id: cleared ? 0 : id, version, source, confirmedBy: source});
+      const hidesOlder = retained && !details.x_correction && !(keep && last?.source);
+      this.#values.set(topic, {id: cleared ? 0 : id, version, source, confirmedBy: source, hidesOlder});
     } else if (last) {
       last.isFollowed = true;
     }

@@ -22,8 +22,8 @@
 // A handler gets no event twice or out of order, counting past and live events together. A client's
 // kept handlers share one order. Exceptions:
 //
-//   - Retained events may overtake, and a correction may repeat one. So may the live copy that
-//     follows the overtaken events.
+//   - A retained event has no order with other topics and handlers, or across a lost connection or
+//     an outage. A correction may repeat one.
 //   - Across a publisher's connections, the order needs once and keep.
 //   - For an ordinary handler, the rule restarts after a lost connection or a node's outage, and
 //     for a retried event after a planned move.

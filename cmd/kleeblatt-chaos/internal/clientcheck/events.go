@@ -87,20 +87,12 @@ func (c *Checker) duplicates(h *handler) (found []string) {
 	previous := map[*publication]delivery{}
 	for i, d := range h.deliveries {
 		first, isRepeated := previous[d.publication]
-		if isRepeated && c.isOneSequence(first, d) && !c.isCorrection(h, i) && !h.replacesOvertaken(first, i) {
+		if isRepeated && c.isOneSequence(first, d) && !c.isCorrection(h, i) {
 			found = append(found, fmt.Sprintf("%s gets the event %d twice", h.name, d.publication.number))
 		}
 		previous[d.publication] = d
 	}
 	return found
-}
-
-// replacesOvertaken reports whether the delivery with the given index is the live copy of the
-// retained event first, and follows an older event that first has overtaken.
-func (h *handler) replacesOvertaken(first delivery, index int) bool {
-	d := h.deliveries[index]
-	isOvertaken := h.deliveries[index-1].publication.number < d.publication.number
-	return first.isRetained && !d.isRetained && isOvertaken
 }
 
 // isCorrection reports whether a handler's delivery with the given index is a retained event that
@@ -202,12 +194,11 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 	return a.lastConnection == b.firstConnection || (h.isKept() && a.isOnce())
 }
 
-// reorderings returns a line for each event that follows a later one of its publisher. Retained
-// events may overtake a replay.
+// reorderings returns a line for each event that follows a later one of its publisher.
 func (c *Checker) reorderings(deliveries []delivery) (found []string) {
 	for i, d := range deliveries {
 		for _, earlier := range slices.Backward(deliveries[:i]) {
-			if d.isRetained || earlier.isRetained || fillsIncompletePast(earlier, d) {
+			if c.isOutsideOrder(earlier, d) || fillsIncompletePast(earlier, d) {
 				continue
 			}
 
@@ -219,6 +210,18 @@ func (c *Checker) reorderings(deliveries []delivery) (found []string) {
 		}
 	}
 	return found
+}
+
+// isOutsideOrder reports whether one of two deliveries is a retained event that has no order with
+// the other. It has one within a handler's topic, unless a fault has come between them.
+func (c *Checker) isOutsideOrder(first, second delivery) bool {
+	if !first.isRetained && !second.isRetained {
+		return false
+	}
+
+	h := second.handler
+	isSameValue := first.handler == h && first.publication.topic() == second.publication.topic()
+	return !isSameValue || !c.isUndisturbed(h.client, period{second.publication.issuedAt, second.at})
 }
 
 // fillsIncompletePast reports whether an ordinary handler gets a live event after a past that was

@@ -41,6 +41,8 @@ class Value:
     source: int
     # The latest session that has sent a value of the topic, and that therefore reports its end.
     confirmed_by: int
+    # It came as a retained event, and the live events that it has overtaken are skipped.
+    hides_older: bool
     # An event without a version has followed.
     is_followed: bool = False
 
@@ -69,8 +71,9 @@ class DeliveredEvents:
             return True
 
         is_new = event.publication not in self._live and event.publication not in self._retained
+        is_retained = event.details.get("retained")
         # With `newest`, a handover may have to repeat the latest event.
-        may_repeat = self._newest and not event.details.get("retained")
+        may_repeat = self._newest and not is_retained
 
         if last is not None and last.id == event.publication:
             return may_repeat and last.is_followed
@@ -79,11 +82,16 @@ class DeliveredEvents:
         if version >= last.version:  # the last value has lost a race, or was a premature testament
             return is_new or last.id != _original_id(event)
 
-        # An older value can be the stored one, unless an earlier session has skipped it for a newer one.
-        was_skipped = self._newest and last.source != source and last.version - version < VERSIONS_PER_MINUTE
-        return is_new and not was_skipped
+        # An older value can be the stored one, unless it was skipped for the last one. Within a session, the router
+        # knows the last value, and sends a correction if that has lost.
+        is_same_session = last.source == source
+        if is_retained and is_same_session:
+            return is_new and bool(event.details.get("x_correction"))
+        was_skipped = (last.hides_older and not is_retained) or (self._newest and not is_same_session)
+        return is_new and not (was_skipped and last.version - version < VERSIONS_PER_MINUTE)
 
-    def add(self, event: Event, source: int) -> None:
+    def add(self, event: Event, source: int, keep: bool) -> None:
+        """Records a delivered event. With `keep`, a listener skips only the events before a topic's first value."""
         version = _number(event, "_ver")
         is_retained = event.details.get("retained")
         last = self._values.get(event.topic)
@@ -95,7 +103,10 @@ class DeliveredEvents:
             if last is None and len(self._values) >= MAX_TOPICS:
                 self._values.clear()
                 self._has_forgotten = True
-            self._values[event.topic] = Value(0 if event.cleared else _original_id(event), version, source, source)
+            is_replayed = bool(is_retained) and not event.details.get("x_correction")
+            hides_older = is_replayed and (last is None or not keep)
+            original_id = 0 if event.cleared else _original_id(event)
+            self._values[event.topic] = Value(original_id, version, source, source, hides_older)
         elif last is not None:
             last.is_followed = True
 
