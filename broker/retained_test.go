@@ -16,6 +16,7 @@ import (
 func TestRetainedAgainstAListOfAll(t *testing.T) {
 	topics := []string{"a", "a.b", "a.b.c", "b", "b.b.c"}
 	roles := []string{"user", "admin"}
+	users := []string{"ann", "bob"}
 
 	rapid.Check(t, func(t *rapid.T) {
 		var retained *Retained
@@ -36,6 +37,15 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 			if rapid.Bool().Draw(t, "by id") {
 				e.Filter.Has |= HasExclude
 				e.Filter.Exclude = rapid.SliceOfN(rapid.Uint64Range(1, 3), 0, 2).Draw(t, "ids")
+			}
+
+			if rapid.Bool().Draw(t, "by eligible id") {
+				e.Filter.Has |= HasEligible
+				e.Filter.Eligible = rapid.SliceOfN(rapid.Uint64Range(1, 3), 0, 2*maxIndexedRecipients).Draw(t, "ids")
+			}
+			if rapid.Bool().Draw(t, "by authid") {
+				e.Filter.Has |= HasEligibleAuthID
+				e.Filter.EligibleAuthID = [][]byte{[]byte(rapid.SampledFrom(users).Draw(t, "user"))}
 			}
 
 			all = append(all, e)
@@ -69,6 +79,7 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 
 		// A new subscriber gets the newest event of each topic that admits it, unless that is void.
 		session := rapid.Uint64Range(1, 3).Draw(t, "session")
+		user := rapid.SampledFrom(users).Draw(t, "user")
 		role := rapid.SampledFrom(roles).Draw(t, "role")
 		k := rapid.SampledFrom([]Key{
 			{wamp.Exact, "a.b"}, {wamp.Exact, "none"}, {wamp.Prefix, ""}, {wamp.Prefix, "a"}, {wamp.Prefix, "a."},
@@ -86,14 +97,14 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 
 		want := map[string]*RetainedEvent{}
 		for _, e := range latest {
-			isVisible := matches(e.Topic) && e.Admits(session, "", role)
+			isVisible := matches(e.Topic) && e.Admits(session, user, role)
 			if newest := want[e.Topic]; isVisible && (newest == nil || e.Newer(newest)) {
 				want[e.Topic] = e
 			}
 		}
 		maps.DeleteFunc(want, func(_ string, e *RetainedEvent) bool { return e.Void })
 
-		got := retained.AppendFor(nil, k, session, "", role)
+		got := retained.AppendFor(nil, k, session, user, role)
 		if !slices.IsSortedFunc(got, func(a, b *RetainedEvent) int { return strings.Compare(a.Topic, b.Topic) }) {
 			t.Fatalf("the events for a subscriber of %v are not sorted by topic", k)
 		}
@@ -106,6 +117,51 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A subscriber's search examines only the events that are addressed to it, or to everybody.
+func TestSearchSkipsTheEventsOfOtherUsers(t *testing.T) {
+	const users = 1000
+	r := new(Retained).With(&RetainedEvent{Topic: "unread"})
+	for i := range uint64(users) {
+		filter := Filter{Has: HasEligibleAuthID, EligibleAuthID: [][]byte{fmt.Append(nil, "user", i)}}
+		r = r.With(&RetainedEvent{Topic: "unread", ID: i + 1, Clock: i + 1, Filter: filter})
+	}
+
+	for authID, want := range map[string]uint64{"user0": 1, "user500": 501, "stranger": 0} {
+		examined := 0
+		e := r.Of("unread").Find(7, nil, authID, func(e *RetainedEvent) bool {
+			examined++
+			return e.Admits(7, authID, "")
+		})
+
+		if e.ID != want {
+			t.Errorf("%s gets the event %d, want %d", authID, e.ID, want)
+		}
+		if examined > 2 {
+			t.Errorf("the search for %s examines %d events, want at most 2", authID, examined)
+		}
+	}
+}
+
+// Nodes of all releases must evict the same events: the last encoded filter first, and tombstones
+// only after all values.
+func TestEvictionOrderWithinATopic(t *testing.T) {
+	var r *Retained
+	for _, id := range []uint64{2, 5, 1, 4, 3} {
+		filter := Filter{Has: HasEligible, Eligible: []uint64{id}}
+		r = r.With(&RetainedEvent{Topic: "t", ID: id, Clock: 10 - id, Void: id == 4, Filter: filter})
+	}
+
+	var got []uint64
+	for e := r.Last(); e != nil; e = r.Last() {
+		got = append(got, e.ID)
+		r = r.Without(e)
+	}
+
+	if want := []uint64{5, 3, 2, 1, 4}; !slices.Equal(got, want) {
+		t.Errorf("the events are evicted in the order %v, want %v", got, want)
+	}
 }
 
 // An edit does not change the versions that readers hold.

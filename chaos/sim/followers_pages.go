@@ -162,9 +162,9 @@ func (r *pageRound) mayBeGone(value int) bool {
 func (r *pageRound) isWinning(publication uint64) bool {
 	var newest *broker.RetainedEvent
 	for _, x := range r.world.sites {
-		events := x.process.simNode.Realms().Get("realm1").Retained().Of(r.topic)
-		if len(events) > 0 && (newest == nil || events[0].Newer(newest)) {
-			newest = events[0]
+		e := x.process.simNode.Realms().Get("realm1").Retained().Of(r.topic).Latest()
+		if e != nil && (newest == nil || e.Newer(newest)) {
+			newest = e
 		}
 	}
 	return newest != nil && !newest.Void && newest.ID == publication

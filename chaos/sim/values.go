@@ -99,8 +99,8 @@ func (wl *workload) storedValue(node int, topic string) (messageTag, bool) {
 	}
 
 	var f wire.Frame
-	events := realm.Retained().Of(topic)
-	if len(events) == 0 || events[0].Void || f.Parse(wamp.UnsafeBytes(events[0].Body)) != nil {
+	e := realm.Retained().Of(topic).Latest()
+	if e == nil || e.Void || f.Parse(wamp.UnsafeBytes(e.Body)) != nil {
 		return messageTag{}, false
 	}
 	return decodeTag(f.Serializer, f.Payload)

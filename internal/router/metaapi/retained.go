@@ -1,8 +1,6 @@
 package metaapi
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"kleeblatt/broker"
@@ -96,40 +94,30 @@ func describeRetained(r *route.Realm, e *broker.RetainedEvent) codec.Dict {
 }
 
 // retainedPage returns one retained event for each of the first q.Limit topics that the query
-// selects, sorted by topic. The topics are not stored in order, so it scans them all. During the
-// scan it holds at most twice q.Limit events.
+// selects, sorted by topic.
 func retainedPage(all *broker.Retained, q *route.RetainedQuery) (page []*broker.RetainedEvent, more bool) {
-	sortAndTruncate := func() {
-		slices.SortFunc(page, func(a, b *broker.RetainedEvent) int { return strings.Compare(a.Topic, b.Topic) })
-		if len(page) > q.Limit {
-			page = page[:q.Limit]
-			more = true
-		}
-	}
-
-	for topic, events := range all.Topics {
-		if topic <= q.After || !strings.HasPrefix(topic, q.Prefix) || (more && topic > page[q.Limit-1].Topic) {
+	for topic, events := range all.Scan(broker.Key{Match: wamp.Prefix, Topic: q.Prefix}, q.After) {
+		e := listedEvent(events, q)
+		if e == nil || e.Void || (q.Visible != nil && !q.Visible(topic)) {
 			continue
 		}
 
-		// Find the newest event whose receiver filter admits the caller. If q.Admits is nil, find
-		// the newest event that at least one subscriber could receive.
-		at := slices.IndexFunc(events, func(e *broker.RetainedEvent) bool {
-			if q.Admits != nil {
-				return q.Admits(&e.Filter)
-			}
-			return !e.Void || e.Filter.Has == 0
-		})
-		if at < 0 || events[at].Void || (q.Visible != nil && !q.Visible(topic)) {
-			continue
+		if len(page) == q.Limit {
+			return page, true
 		}
+		page = append(page, e)
+	}
+	return page, false
+}
 
-		page = append(page, events[at])
-		if len(page)/2 >= q.Limit {
-			sortAndTruncate()
+// listedEvent returns the latest event or tombstone whose filter admits the caller. For an
+// operator, it returns the latest one that some subscriber could receive.
+func listedEvent(events *broker.TopicEvents, q *route.RetainedQuery) *broker.RetainedEvent {
+	for e := range events.LatestFirst {
+		isVisibleToOperator := !e.Void || e.Filter.Has == 0
+		if (q.Admits == nil && isVisibleToOperator) || (q.Admits != nil && q.Admits(&e.Filter)) {
+			return e
 		}
 	}
-
-	sortAndTruncate()
-	return page, more
+	return nil
 }

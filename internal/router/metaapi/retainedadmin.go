@@ -74,7 +74,7 @@ func (a RetainedAdmin) Get(realm, topic string) (found []admin.RetainedEvent, er
 		return nil, err
 	}
 
-	for _, e := range r.Retained().Of(topic) {
+	for e := range r.Retained().Of(topic).LatestFirst {
 		if !e.Void {
 			x := toAdminRetainedEvent(r, e)
 			x.Args, x.Kwargs, err = payloadAsJSON(e.Body)
@@ -160,9 +160,8 @@ func (a RetainedAdmin) Clear(realm, topic string, isPrefix bool) (cleared int, c
 func (s *Service) clearRetainedTopics(realm string, topics []string) (int, error) {
 	n := 0
 	r := s.config.Realms.Find([]byte(realm))
-	isLive := func(e *broker.RetainedEvent) bool { return !e.Void }
 	for _, topic := range topics {
-		if r != nil && slices.ContainsFunc(r.Retained().Of(topic), isLive) {
+		if r != nil && r.Retained().Of(topic).HasValue() {
 			n++
 		}
 		if s.cluster.ClearRetained(realm, topic, 0) != route.NoLimit {

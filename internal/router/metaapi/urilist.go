@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/router/route"
@@ -82,10 +81,8 @@ func visitTopics(r *route.Realm, visit func(foundURI)) {
 	for e := range r.Cell.Load().Broker.All {
 		visit(foundURI{realm: r.Name, uri: e.Topic, match: e.Match})
 	}
-	for topic, events := range r.Retained().Topics {
-		if slices.ContainsFunc(events, func(e *broker.RetainedEvent) bool { return !e.Void }) {
-			visit(foundURI{realm: r.Name, uri: topic, match: wamp.Exact})
-		}
+	for topic := range r.Retained().Topics {
+		visit(foundURI{realm: r.Name, uri: topic, match: wamp.Exact})
 	}
 }
 

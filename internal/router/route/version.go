@@ -39,8 +39,8 @@ func VersionDetails(r *Realm, f *wire.Frame) (version, original uint64) {
 		version = f.Version
 		original = f.OriginalID
 	case f.Kind == wire.PublishTestament:
-		if events := r.Retained().Of(wamp.UnsafeString(f.URI)); len(events) > 0 {
-			version = events[0].Clock
+		if e := r.Retained().Of(wamp.UnsafeString(f.URI)).Latest(); e != nil {
+			version = e.Clock
 		}
 	default:
 		return wamp.UnknownVersion, 0

@@ -121,8 +121,8 @@ func TestRepeatsConverge(t *testing.T) {
 				t.Fatalf("node %d holds %v, node 0 %v", i, got, want)
 			}
 		}
-		if latest := x.nodes[0].all.Get("r").Retained().Of("t"); len(latest) > 0 {
-			x.expectLatest(latest[0].ID)
+		if latest := x.nodes[0].all.Get("r").Retained().Of("t").Latest(); latest != nil {
+			x.expectLatest(latest.ID)
 		}
 	})
 }

@@ -11,13 +11,15 @@ import (
 // eventAhead returns the event or Clear tombstone that replaces a local event with the given stamp,
 // or nil.
 func eventAhead(r *route.Realm, e, stamp *broker.RetainedEvent) *broker.RetainedEvent {
-	sameFilter := r.Retained().Get(e.Topic, &e.Filter)
-	for _, other := range r.Retained().Of(e.Topic) {
-		if (other == sameFilter || isClearTombstone(other)) && other.Newer(stamp) {
-			return other
-		}
+	ahead := r.Retained().Get(e.Topic, &e.Filter)
+	if tombstone := clearTombstoneOf(r, e.Topic); ahead == nil || (tombstone != nil && tombstone.Newer(ahead)) {
+		ahead = tombstone
 	}
-	return nil
+
+	if ahead == nil || !ahead.Newer(stamp) {
+		return nil
+	}
+	return ahead
 }
 
 // replicateWinner adds an event that has replaced a local one to this node's set. PUBLISHED waits

@@ -1,8 +1,6 @@
 package tables
 
 import (
-	"slices"
-
 	"kleeblatt/broker"
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/router/route"
@@ -56,8 +54,9 @@ type realmTombstones struct {
 // realmOverhead returns the bytes that a realm's first tombstone costs in addition.
 func realmOverhead(r *route.Realm) int { return realmOverheadBytes + len(r.Name) }
 
-func clearTombstoneFilter() broker.Filter {
-	return broker.Filter{Has: broker.HasExcludeAuthRole, ExcludeAuthRole: [][]byte{[]byte(clearPlaceholderRole)}}
+var clearTombstoneFilter = broker.Filter{
+	Has:             broker.HasExcludeAuthRole,
+	ExcludeAuthRole: [][]byte{[]byte(clearPlaceholderRole)},
 }
 
 // isClearTombstone reports whether e is a tombstone written by Clear. Unlike any publication, such
@@ -67,11 +66,18 @@ func isClearTombstone(e *broker.RetainedEvent) bool {
 		string(e.Filter.ExcludeAuthRole[0]) == clearPlaceholderRole
 }
 
+// clearTombstoneOf returns the tombstone of a topic's last Clear, or nil.
+func clearTombstoneOf(r *route.Realm, topic string) *broker.RetainedEvent {
+	if e := r.Retained().Get(topic, &clearTombstoneFilter); e != nil && isClearTombstone(e) {
+		return e
+	}
+	return nil
+}
+
 // hasNewerClearTombstone reports whether the topic has a Clear tombstone that is newer than e.
 func hasNewerClearTombstone(r *route.Realm, topic string, e *broker.RetainedEvent) bool {
-	return slices.ContainsFunc(r.Retained().Of(topic), func(x *broker.RetainedEvent) bool {
-		return isClearTombstone(x) && x.Newer(e)
-	})
+	tombstone := clearTombstoneOf(r, topic)
+	return tombstone != nil && tombstone.Newer(e)
 }
 
 // Clear deletes the retained events of a topic. It writes a tombstone even if this node has no such
@@ -85,7 +91,7 @@ func (ret *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]
 		Realm:      wamp.UnsafeBytes(realm),
 		URI:        wamp.UnsafeBytes(topic),
 		ID:         broker.Prefers(ret.nodeNameHash, clock)%wamp.MaxID + 1,
-		Filter:     clearTombstoneFilter(),
+		Filter:     clearTombstoneFilter,
 		Serializer: wamp.MsgPack,
 	}
 	x := wire.Element{
@@ -103,7 +109,7 @@ func (ret *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]
 		return ret.replicateWinner(ahead, out), route.NoLimit
 	}
 
-	if !slices.ContainsFunc(r.Retained().Of(topic), isClearTombstone) {
+	if clearTombstoneOf(r, topic) == nil {
 		var fits bool
 		out, fits = ret.evictTombstonesToFit(r, 1, estimateEventMemory(e), out)
 		if !fits {
@@ -118,10 +124,11 @@ func (ret *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]
 
 // removeClearedEvents discards the events and tombstones that the tombstone of a Clear hides.
 func (ret *Retention) removeClearedEvents(r *route.Realm, tombstone *broker.RetainedEvent, out []Effect) []Effect {
-	for _, e := range r.Retained().Of(tombstone.Topic) {
-		if tombstone.Newer(e) {
-			out = ret.removeEntry(ret.entries[e], out)
+	for e := range r.Retained().Of(tombstone.Topic).OldestFirst {
+		if !tombstone.Newer(e) {
+			break
 		}
+		out = ret.removeEntry(ret.entries[e], out)
 	}
 	return out
 }
@@ -181,8 +188,11 @@ func (ret *Retention) trimTombstones(r *route.Realm, out []Effect) []Effect {
 // evictTombstone drops a tombstone early, together with the older events that it has been hiding
 // from all subscribers.
 func (ret *Retention) evictTombstone(k *retainedEntry, out []Effect) []Effect {
-	for _, e := range k.realm.Retained().Of(k.event.Topic) {
-		if !e.Void && k.event.Filter.Has == 0 && k.event.Newer(e) {
+	for e := range k.realm.Retained().Of(k.event.Topic).OldestFirst {
+		if k.event.Filter.Has != 0 || !k.event.Newer(e) {
+			break
+		}
+		if !e.Void {
 			out = ret.removeEntry(ret.entries[e], out)
 		}
 	}

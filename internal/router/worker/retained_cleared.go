@@ -28,7 +28,7 @@ func (g goneValues) exist() bool { return g.version != 0 }
 
 // provenGone returns the values that a topic's tombstone or the realm's retain_for has ended. The
 // topic must have no event for the subscriber.
-func (c *corrections) provenGone(x *comparison, events []*broker.RetainedEvent) goneValues {
+func (c *corrections) provenGone(x *comparison, events *broker.TopicEvents) goneValues {
 	gone := goneValues{version: route.ExpiredVersion(c.worker.config.Realms, x.follower.realm)}
 	if tombstone := c.latestAdmitted(x, events); tombstone != nil {
 		gone.version = max(gone.version, tombstone.Clock)
@@ -39,7 +39,7 @@ func (c *corrections) provenGone(x *comparison, events []*broker.RetainedEvent) 
 
 // goneValuesFor returns the values for the cleared event of a check, or none if the follower needs
 // no such event.
-func (c *corrections) goneValuesFor(x *comparison, events []*broker.RetainedEvent) goneValues {
+func (c *corrections) goneValuesFor(x *comparison, events *broker.TopicEvents) goneValues {
 	gone := c.provenGone(x, events)
 	last := x.last
 	wasStored := !last.isLive || last.id == gone.publication || slices.Contains(x.check.recentlyStored[:], last.id)

@@ -26,7 +26,7 @@ func TestScanAgainstASortedList(t *testing.T) {
 			delete(live, topic)
 			switch how := rapid.IntRange(0, 3).Draw(t, "how"); {
 			case how == 0 && retained.Of(topic) != nil:
-				retained = retained.Without(retained.Of(topic)[0])
+				retained = retained.Without(retained.Of(topic).Latest())
 			case how <= 1:
 				retained = retained.With(&RetainedEvent{Topic: topic, Void: true})
 			default:
