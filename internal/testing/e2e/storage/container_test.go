@@ -16,7 +16,7 @@ import (
 // Each is killed, and its successor gets its address. The operator only runs kleeblatt wait.
 func TestContainersWithoutVolumesAreReplaced(t *testing.T) {
 	t.Parallel()
-	c := e2e.NewCluster(t, 3, "--history", "realm1,room.,match=prefix,per_topic=5", "--workers", "1")
+	c := e2e.NewCluster(t, 3, "--history", "realm1,room.,match=prefix,per_topic=5")
 	create := func(p *e2e.Node) {
 		p.Run(slices.Concat([]string{
 			e2e.Built(t, e2e.Build), "serve", "--data", t.TempDir(), "--listen", p.WS(), "--gossip", p.Gossip,

@@ -46,7 +46,7 @@ func TestEveryMachineIsReplaced(t *testing.T) {
 }
 
 func replaceEveryMachine(t *testing.T, flags []string) {
-	flags = append(flags, "--workers", "1", "--forget-after", replacementForgetAfter.String(),
+	flags = append(flags, "--forget-after", replacementForgetAfter.String(),
 		"--config", testutil.TempFile(t, "node.yaml", sharedStateConfig),
 		"--admin-token-file", testutil.TempFile(t, "token", e2e.ArchiveToken))
 	c := e2e.NewCluster(t, 2*replacedMachines, flags...)

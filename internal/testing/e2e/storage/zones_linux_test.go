@@ -39,7 +39,7 @@ const (
 func TestProcessLosesAZone(t *testing.T) {
 	t.Parallel()
 	c := e2e.NewCluster(t, 6, "--realm", e2e.MemoryRealm,
-		"--history", "realm1,com.room.,match=prefix,per_topic=1000", "--workers", "1", "--insecure")
+		"--history", "realm1,com.room.,match=prefix,per_topic=1000", "--insecure")
 	lost := c.Nodes[:2]
 	survivors := c.Nodes[2:]
 	lostZone, loseZone := context.WithCancel(t.Context())
