@@ -60,6 +60,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"events are lost in an outage that fits the window":                        {5, ""},
 	"events for wildcards do not name their topic":                             {94000000, "--swarm --with clients"},
 	"evictions are not reported":                                               {5, ""},
+	"followers: a clear deletes the value that follows it":                     {1, "--swarm --calm --with followers"},
 	"followers: a correction overtakes the events of a stalled lane":           {1, "--swarm --calm --with followers"},
 	"followers: a frame omits its version":                                     {1, "--swarm --calm --with followers"},
 	"followers: a node that is behind clears a value":                          {18, "--swarm --calm --with followers"},
