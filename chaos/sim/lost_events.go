@@ -75,6 +75,9 @@ func lostEventHooks(outer *World) featureHooks {
 		w.params.dropsSlowConsumerEvents = false
 
 		slowLink := pickRandom(w.random, []config.SlowLinkPolicy{config.PausePublishers, config.DropEvents})
+		if slowLink == config.DropEvents { // a smaller window would be full before that policy drops events
+			w.params.linkWindowBytes = 10 * w.params.linkInFlightBytes
+		}
 		w.hooks = append(w.hooks, featureHooks{configure: func(_ *process, c *simnode.Config) {
 			c.ExtraRealms = append(c.ExtraRealms, route.RealmConfig{Name: crossbarRealm, LikeCrossbar: true})
 			adjust := c.Config
