@@ -39,7 +39,6 @@ func TestClientsFromSocketIO(t *testing.T) {
 	withoutRooms := regexp.MustCompile(`.*{claim\.rooms}.*\n`).ReplaceAllString(s.Read("kleeblatt.yaml"), "")
 	s.Write("kleeblatt.yaml", withoutRooms)
 	s.Edit("kleeblatt.yaml", "    rules:\n", "    authorizer: {procedure: app.authorize}\n    rules:\n")
-	s.Edit("kleeblatt.yaml", "# message:", "message:")
 	s.Shell(s.Nodes[0], "kleeblatt reload --all")
 	run("authorizer")
 }

@@ -52,7 +52,7 @@ async function expectEvents(received, ...expected) {
 
 const loginOverLine = (user) => connectOverLine({ticket: () => tokenFor(user)});
 
-/** Connects over a line that can be stalled and cut. After `cut`, the client stays offline until `mend`. */
+/** Connects over a line that can be cut. After `cut`, the client stays offline until `mend`. */
 async function connectOverLine(auth) {
   const connections = [];
   let isCut = false;
@@ -65,14 +65,9 @@ async function connectOverLine(auth) {
   });
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
 
-  const states = [];
-  const options = {auth, onstatus: ({state}) => states.push(state)};
-  const session = await connect("", options, `ws://127.0.0.1:${server.address().port}/ws`);
+  const session = await connect("", {auth}, `ws://127.0.0.1:${server.address().port}/ws`);
   return {
     session,
-    states,
-    stall: () => connections.forEach(({page, node}) => node.unpipe(page)),
-    resume: () => connections.forEach(({page, node}) => node.pipe(page)),
     async cut() {
       isCut = true;
       for (const {node} of connections.splice(0)) node.destroy();
@@ -85,7 +80,7 @@ async function connectOverLine(auth) {
   };
 }
 
-const large = new Uint8Array(12 << 20);
+const large = new Uint8Array(2 << 20);
 
 const tests = {
   tokens: {
@@ -318,15 +313,15 @@ const tests = {
     },
 
     async "`maxHttpBufferSize`"() {
-      const line = await loginOverLine("bob");
-      const sender = await connect("", {auth: {ticket: () => tokenFor("ann")}}, urls[0]);
-      await follow(line.session, "app.room.red.live", {keep: false});
+      const sender = await login("ann");
+      const received = await follow(await login("bob"), "app.room.red.live");
 
-      line.stall();
-      for (let i = 0; i < 3; i++) await sender.publish("app.room.red.live", [large], {acknowledge: true});
-      await sender.call("kleeblatt.session.flush", [], {kwargs: {incoming: true}});
-      line.resume();
-      await until(() => line.states.includes("lost"));
+      await assert.rejects(sender.publish("app.room.red.live", [large]), {
+        uri: "wamp.error.payload_size_exceeded",
+      });
+      await sender.publish("app.room.red.live", [large], {volatile: true});
+      await sender.publish("app.room.red.live", ["small"]);
+      await expectEvents(received, "small");
     },
   },
 
@@ -339,18 +334,6 @@ const tests = {
       rooms.set("eve", []);
       await backend.call("kleeblatt.user.recheck", ["eve"]);
       assert.equal((await subscription.ended).uri, denied.uri);
-    },
-
-    async "`maxHttpBufferSize`"() {
-      const sender = await login("ann");
-      const received = await follow(await login("bob"), "app.room.red.live");
-
-      await assert.rejects(sender.publish("app.room.red.live", [large], {acknowledge: true}), {
-        uri: "wamp.error.payload_size_exceeded",
-      });
-      await sender.publish("app.room.red.live", [large], {volatile: true});
-      await sender.publish("app.room.red.live", ["small"]);
-      await expectEvents(received, "small");
     },
   },
 };

@@ -17,26 +17,27 @@ type pattern struct {
 }
 
 var (
-	plain = fields{}
-	kept  = fields{"keep": true}
+	plain    = fields{}
+	ordinary = fields{"keep": false}
+	kept     = fields{"keep": true}
 )
 
 var patterns = []pattern{
-	{"two POSTs", requests, with(plain, twoPosts)},
+	{"two POSTs", requests, with(ordinary, twoPosts)},
 	{"two POSTs with keep", requests, with(kept, twoPosts)},
 	{"callee posts and returns", sessions, calleePostsAndReturns},
 	{"retain and read", requests, retainAndRead},
 
-	{"event after SUBSCRIBED", requests, with(plain, eventAfterSubscribed)},
+	{"event after SUBSCRIBED", requests, with(ordinary, eventAfterSubscribed)},
 	{"event after SUBSCRIBED with keep", requests, with(kept, eventAfterSubscribed)},
 	{"call after REGISTERED", sessions, with(plain, callAfterRegistered)},
 	{"call after a shared REGISTERED", sessions, with(fields{"invoke": "roundrobin"}, callAfterRegistered)},
 	{"successor after UNREGISTERED", sessions, successorAfterUnregistered},
 	{"successor after GOODBYE", sessions, successorAfterGoodbye},
 
-	{"subscribe and call at once", pipelining, with(plain, subscribeAndCall)},
+	{"subscribe and call at once", pipelining, with(ordinary, subscribeAndCall)},
 	{"subscribe and call at once with keep", pipelining, with(kept, subscribeAndCall)},
-	{"subscribe and publish at once", pipelining, with(plain, subscribeAndPublish)},
+	{"subscribe and publish at once", pipelining, with(ordinary, subscribeAndPublish)},
 	{"subscribe and publish at once with keep", pipelining, with(kept, subscribeAndPublish)},
 
 	{"members after a join and a leave", sessions, membersAfterJoinAndLeave},
@@ -65,7 +66,7 @@ func calleePostsAndReturns(r *round) error {
 	callee, caller := r.a.(*session), r.b.(*session)
 	topic, procedure := r.uri("changes"), r.uri("save")
 	registration := callee.register(r.t, procedure, everywhere(plain))
-	events := caller.subscribe(r.t, topic, everywhere(plain))
+	events := caller.subscribe(r.t, topic, everywhere(ordinary))
 
 	call := caller.start(r.t, "call", fields{"procedure": procedure})
 	err := callee.serve(r.t, registration, call, func() {
@@ -85,14 +86,14 @@ func retainAndRead(r *round) error {
 
 	// An earlier release acknowledges at once, so the old value could still win against the new
 	// one.
-	seen := r.a.subscribe(r.t, topic, everywhere(plain))
+	seen := r.a.subscribe(r.t, topic, everywhere(ordinary))
 	r.b.publish(r.t, topic, "old", fields{"retain": true, "exclude_me": false})
 	if err := r.expect(seen, "old"); err != nil {
 		return err
 	}
 
 	r.a.publish(r.t, topic, "new", fields{"retain": true})
-	events := r.b.subscribe(r.t, topic, fields{"get_retained": true})
+	events := r.b.subscribe(r.t, topic, fields{"get_retained": true, "keep": false})
 
 	return r.expect(events, "new")
 }
@@ -162,7 +163,7 @@ func subscribeAndPublish(r *round, options fields) error {
 	page := r.newSession(r.a)
 	defer page.close(r.t)
 	questions, answers := r.uri("questions"), r.uri("answers")
-	received := r.b.subscribe(r.t, questions, everywhere(plain))
+	received := r.b.subscribe(r.t, questions, everywhere(ordinary))
 
 	own := page.start(r.t, "subscribe", fields{"topic": questions, "options": options})
 	reactions := page.start(r.t, "subscribe", fields{"topic": answers, "options": options})
