@@ -1,0 +1,173 @@
+package sidecar
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/testing/faultproxy"
+	"kleeblatt/internal/wamp"
+)
+
+func TestALostConnectionLosesNoEventAndKeepsTheIDs(t *testing.T) {
+	b := startBench(t, "", Config{})
+	p, other := b.program(), b.direct()
+	p.request(`[32,1,{},"com.in"]`, `[33,1,$sub]`)
+	p.request(`[64,2,{},"com.p"]`, `[65,2,$reg]`)
+	other.request(`[32,1,{},"com.out"]`, `[33,1,$sub]`)
+
+	reconnect := b.disconnect()
+	other.request(`[16,2,{"acknowledge":true},"com.in",["missed"]]`, `[17,2,*]`)
+	p.send(`[16,3,{},"com.out",["queued"]]`)
+	reconnect()
+	p.expect(`[36,$sub,*,["missed"]]`)
+	other.expect(`[36,$sub,*,["queued"]]`)
+
+	p.send(`[48,4,{},"com.p"]`)
+	p.expect(`[68,$inv,$reg,{}]`)
+	p.request(`[70,$inv,{},["served"]]`, `[50,4,{},["served"]]`)
+	p.request(`[48,5,{},"wamp.session.get",[$session]]`, `[50,5,*`)
+	p.request(`[48,6,{},"wamp.registration.get",[$reg]]`, `[50,6,*"com.p"*`)
+	p.request(`[16,7,{"exclude_me":false,"eligible":[$session]},"com.in",["own"]]`, `[36,$sub,*,["own"]]`)
+}
+
+func TestCallsInFlightEndWithTheirNode(t *testing.T) {
+	b := startBench(t, "", Config{})
+	p := b.program()
+	p.request(`[64,1,{},"com.p"]`, `[65,1,$reg]`)
+	p.request(`[48,2,{},"com.p"]`, `[68,$old,$reg,{}]`)
+
+	b.disconnect()()
+	p.expect(`[8,48,2,{},"wamp.error.canceled"*`)
+	p.expect(`[69,$old,{"mode":"killnowait"}]`)
+
+	// The late result must not answer the next session's first call.
+	p.request(`[48,3,{},"com.p"]`, `[68,$new,$reg,{}]`)
+	p.send(`[70,$old,{},["old"]]`)
+	p.request(`[70,$new,{},["new"]]`, `[50,3,{},["new"]]`)
+}
+
+func TestAGapEndsTheSession(t *testing.T) {
+	// wampy reconnects only after a lost connection.
+	for agent, getsGoodbye := range map[string]bool{"other": true, "Wampy.js v8": false} {
+		t.Run(agent, func(t *testing.T) {
+			b := startBench(t, "", Config{})
+			p, publisher := dial(t, b.sidecar.URL(), wamp.JSON), b.direct()
+			p.request(`[1,"realm1",{"agent":"`+agent+`",`+allRoles+`}]`, `[2,*`)
+			p.request(`[32,1,{},"com.a"]`, `[33,1,$sub]`)
+
+			reconnect := b.disconnect()
+			tooLargeToReplay := strings.Repeat("x", 300<<10)
+			publisher.send(`[16,1,{},"com.a",[%q]]`, tooLargeToReplay)
+			publisher.request(`[16,2,{"acknowledge":true},"com.a",["later"]]`, `[17,2,*]`)
+			reconnect()
+
+			if getsGoodbye {
+				p.expect(`[6,{"message":"gap in com.a: evicted*},"kleeblatt.close.events_lost"]`)
+				p.send(`[6,{},"wamp.close.goodbye_and_out"]`)
+			}
+			p.expectClose()
+			b.awaitLog(wamp.CloseEventsLost)
+		})
+	}
+}
+
+func TestALongOutageEndsTheSession(t *testing.T) {
+	b := startBench(t, "", Config{OutageTimeout: 100 * time.Millisecond})
+	p := b.program()
+
+	reconnect := b.disconnect()
+	p.expect(`[6,{"message":"the sidecar cannot reach a node*},"wamp.error.network_failure"]`)
+
+	during := dial(t, b.sidecar.URL(), wamp.JSON)
+	during.send(`[1,"realm1",{` + allRoles + `}]`)
+	during.expectClose()
+
+	reconnect()
+	b.program()
+}
+
+func TestAKillEndsTheSession(t *testing.T) {
+	b := startBench(t, "anonymous: admin\nroles: {admin: [{uri: wamp., match: prefix, allow: call}]}", Config{})
+	p, operator := b.program(), b.direct()
+
+	operator.send(`[48,1,{},"wamp.session.kill",[%s],{"message":"enough"}]`, p.ids["session"])
+
+	p.expect(`[6,{"message":"enough"},"wamp.close.killed"]`)
+	operator.expect(`[50,1,*`)
+	operator.request(`[48,2,{},"wamp.session.count"]`, `[50,2,*,[1]]`)
+}
+
+func TestAProgramThatDoesNotReadIsDisconnected(t *testing.T) {
+	b := startBench(t, "", Config{StallTimeout: 200 * time.Millisecond})
+	stuck, bystander, publisher := b.program(), b.program(), b.direct()
+	stuck.request(`[32,1,{},"com.flood"]`, `[33,1,*]`)
+	bystander.request(`[32,1,{},"com.a"]`, `[33,1,$sub]`)
+
+	text := strings.Repeat("x", 100<<10)
+	for i := 0; !strings.Contains(b.log.String(), "has stopped reading"); i++ {
+		if i < 200 {
+			publisher.send(`[16,1,{},"com.flood",[%q]]`, text)
+		}
+		publisher.send(`[16,2,{},"com.a",[%d]]`, i)
+		bystander.expect(fmt.Sprintf(`[36,$sub,*,[%d]]`, i))
+	}
+
+	publisher.awaitResult("wamp.session.count", ",[2]]")
+}
+
+// TestAFastPublisherWaits sends more publications than may be unacknowledged, and more bytes than
+// the sidecar reads ahead.
+func TestAFastPublisherWaits(t *testing.T) {
+	const count = 10_000
+	b := startBench(t, "", Config{})
+	p, subscriber := b.program(), b.direct()
+	subscriber.request(`[32,1,{},"com.a"]`, `[33,1,*]`)
+
+	lift := b.proxy.Stall(faultproxy.All)
+	text := strings.Repeat("x", 1<<10)
+	for i := range count {
+		if i == count*8/10 { // the sidecar's limits are nearly reached
+			lift()
+		}
+		p.send(`[16,1,{},"com.a",[%d,%q]]`, i, text)
+	}
+
+	for i := range count {
+		got, err := subscriber.read()
+		if !strings.Contains(got, fmt.Sprintf(",[%d,", i)) {
+			t.Fatalf("got %.80s and the error %v, want the event %d", got, err, i)
+		}
+	}
+}
+
+func TestPublicationsOutliveTheirProgram(t *testing.T) {
+	b := startBench(t, "", Config{})
+	p, subscriber := b.program(), b.direct()
+	subscriber.request(`[32,1,{},"com.a"]`, `[33,1,$sub]`)
+
+	reconnect := b.disconnect()
+	p.send(`[16,1,{},"com.a",["last"]]`)
+	p.conn.Close()
+	reconnect()
+
+	subscriber.expect(`[36,$sub,*,["last"]]`)
+	subscriber.awaitResult("wamp.session.count", ",[1]]")
+}
+
+func TestCloseEndsTheSessions(t *testing.T) {
+	b := startBench(t, "", Config{})
+	p := b.program()
+
+	closed := make(chan struct{})
+	go func() {
+		b.sidecar.Close()
+		close(closed)
+	}()
+
+	p.expect(`[6,*,"wamp.close.system_shutdown"]`)
+	p.send(`[6,{},"wamp.close.goodbye_and_out"]`)
+	<-closed
+	b.direct().awaitResult("wamp.session.count", ",[1]]")
+}
