@@ -20,9 +20,8 @@ import (
 // Only one goroutine may forward messages. It must call Flush before it waits for anything else.
 // Context, SessionID, Queue and Stop may be called by any goroutine.
 type Relay struct {
-	client       *Client
-	unflushed    *session      // the session whose writer has messages that wait for Flush, or nil
-	acknowledged chan struct{} // signaled when the router has responded to a publication
+	client    *Client
+	unflushed *session // the session whose writer has messages that wait for Flush, or nil
 }
 
 // RelayLogin describes how a Relay joins in the program's name.
@@ -84,7 +83,7 @@ func DialRelay(ctx context.Context, cfg Config, login *RelayLogin) (*Relay, erro
 	if err != nil {
 		return nil, err
 	}
-	return &Relay{client: c, acknowledged: make(chan struct{}, 1)}, nil
+	return &Relay{client: c}, nil
 }
 
 // Context returns a context that ends with the relay. If a router has ended the relay, the
@@ -116,15 +115,28 @@ func (r *Relay) Stop(cause error) { r.client.cancel(cause) }
 func (r *Relay) Flush() {
 	if s := r.unflushed; s != nil {
 		r.unflushed = nil
+		s.awaitsFlush.Store(false)
 		s.sendQueuedRequests()
+	}
+}
+
+// deferWrites leaves the queued requests of s to Flush, which saves the start of a goroutine for
+// each publication. s may be nil.
+func (r *Relay) deferWrites(s *session) {
+	if r.unflushed == s {
+		return
+	}
+
+	r.Flush()
+	r.unflushed = s
+	if s != nil {
+		s.awaitsFlush.Store(true)
 	}
 }
 
 // lockWriter waits until the writer of s has capacity, and locks it until unlockWriter.
 func (r *Relay) lockWriter(s *session) error {
-	if r.unflushed != s {
-		r.Flush()
-	}
+	r.deferWrites(s)
 	return s.lockWriterWithCapacity(r.client.ctx)
 }
 
@@ -135,29 +147,7 @@ func (r *Relay) unlockWriter(s *session) {
 		return
 	}
 
-	r.unflushed = s
 	s.writer.mu.Unlock()
-}
-
-// awaitPublisher waits until isReady, which is called with client.mu held, returns true. It checks
-// again after each response to a publication.
-func (r *Relay) awaitPublisher(isReady func() bool) error {
-	c := r.client
-	for {
-		c.mu.Lock()
-		ready := isReady()
-		c.mu.Unlock()
-		if ready {
-			return nil
-		}
-
-		r.Flush()
-		select {
-		case <-r.acknowledged:
-		case <-c.ctx.Done():
-			return c.Err()
-		}
-	}
 }
 
 // Publish forwards a PUBLISH like a publication with Once. It waits while too many others are
@@ -169,17 +159,31 @@ func (r *Relay) Publish(m *codec.Message, onResponse func(publication uint64, er
 		payload: clonePayload(c.cfg.Serializer, m.Payload).Payload,
 		options: relayedPublishOptions(m),
 	}
-	pub.response.onDone = func(id uint64, err error) {
-		onResponse(id, err)
-		wake(r.acknowledged)
+	pub.response.onDone = onResponse
+	if pub.options.Retain {
+		c.recordValue(pub.topic, pub.payload, pub.options)
 	}
 
-	return r.awaitPublisher(func() bool {
+	tryToQueue := func() bool {
 		c.wantsToPublish = true
-		isQueued := c.oncePublisher.Add(pub, len(m.URI)+len(m.Dict)+len(m.Payload.Raw)) == nil
+		if c.oncePublisher.Add(pub, len(m.URI)+len(m.Dict)+len(m.Payload.Raw)) != nil {
+			return false
+		}
+		c.latestUnawaited.Store(pub)
 		c.sendDueOncePublications()
-		return isQueued
-	})
+		return true
+	}
+
+	r.deferWrites(c.currentSession())
+	c.mu.Lock()
+	isQueued := tryToQueue()
+	c.mu.Unlock()
+	if isQueued {
+		return nil
+	}
+
+	r.Flush()
+	return c.awaitOnceProgress(c.ctx, tryToQueue)
 }
 
 // relayedPublishOptions copies the options of a PUBLISH, except for those that Once replaces.
@@ -211,7 +215,7 @@ func relayedPublishOptions(m *codec.Message) *codec.PublishOptions {
 		Acknowledge:      true,
 		DiscloseMe:       o.DiscloseMe,
 		IncludeMe:        o.Has&codec.OptExcludeMe != 0 && !o.ExcludeMe,
-		Retain:           o.Retain,
+		Retain:           o.Retain || o.RetainRequired || o.RetainFor != 0,
 		RetainRequired:   o.RetainRequired,
 		RetainForMillis:  o.RetainFor,
 		Exclude:          ids(codec.OptExclude, o.Exclude),
@@ -262,23 +266,19 @@ func (r *Relay) Call(m *codec.Message, onResponse func(*codec.Message, error)) (
 
 func (r *Relay) awaitSessionForCall(procedure string) (*session, error) {
 	c := r.client
-	err := r.awaitPublisher(func() bool {
-		_, unsent := c.oncePublisher.Counts()
-		return unsent == 0
-	})
-	if err != nil {
-		return nil, err
+	s := c.currentSession()
+	mayWait := s == nil || c.latestUnawaited.Load() != nil || s.restoreState.hasLost(procedure)
+	if !mayWait {
+		return s, nil
 	}
 
-	s := c.currentSession()
-	if s == nil || s.restoreState.hasLost(procedure) {
-		r.Flush()
+	r.Flush()
+	if err := c.awaitEarlierPublications(c.ctx); err != nil {
+		return nil, err
 	}
-	if s == nil {
-		s, err = c.awaitSession(c.ctx)
-		if err != nil {
-			return nil, err
-		}
+	s, err := c.awaitSession(c.ctx)
+	if err != nil {
+		return nil, err
 	}
 	return s, s.awaitOwnProcedure(c.ctx, procedure)
 }
@@ -516,7 +516,7 @@ func (inv *Invocation) Decline(uri, text string) {
 func (inv *Invocation) Discard() { inv.session.dropInvocation(inv) }
 
 // AwaitPublications waits until the router has responded to all publications, or the relay ends. It
-// returns the number of those without a response. If it has to wait, it first ends the
+// returns the number of those without a response. If that takes long, it ends the
 // registrations, so that the program's successor can have them.
 func (r *Relay) AwaitPublications() (unacknowledged int) {
 	c := r.client
@@ -533,8 +533,8 @@ func (r *Relay) AwaitPublications() (unacknowledged int) {
 	})
 	defer unregister.Stop()
 
-	r.awaitPublisher(func() bool {
-		unacknowledged, _ = c.oncePublisher.Counts()
+	c.awaitOnceProgress(c.ctx, func() bool {
+		unacknowledged = c.oncePublisher.Len()
 		return unacknowledged == 0
 	})
 	return unacknowledged

@@ -39,7 +39,7 @@ func (s *session) enqueueLocked(a responseHandler, build requestBuilder) {
 		return
 	}
 	s.queuedRequests = append(s.queuedRequests, request{a, build})
-	if len(s.queuedRequests) == 1 {
+	if len(s.queuedRequests) == 1 && !s.awaitsFlush.Load() {
 		s.client.goroutines.Go(s.sendQueuedRequests)
 	}
 }

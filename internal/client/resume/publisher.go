@@ -103,11 +103,8 @@ func (p *Publisher[K]) Keys() []K {
 	return keys
 }
 
-// Counts returns the number of unacknowledged publications, and how many of them the current
-// session has yet to send.
-func (p *Publisher[K]) Counts() (unacknowledged, unsent int) {
-	return len(p.queue), len(p.queue) - p.sentCount
-}
+// Len returns the number of unacknowledged publications.
+func (p *Publisher[K]) Len() int { return len(p.queue) }
 
 // Pause makes Next return no publications until the next StartSession. Call it when the session
 // ends, and before flushing the old session when the client switches to another node. Responses

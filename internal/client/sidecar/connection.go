@@ -66,6 +66,8 @@ type connection struct {
 	// Only the loop uses the following fields.
 	batch  messages // the output that the loop has taken last
 	unsent messages // the end of batch that the outbox has not accepted yet
+	// isParting is set once the time has begun within which the program must close.
+	isParting bool
 }
 
 // takeInput returns the unprocessed messages, which may be none. spare is an earlier result, whose
@@ -284,10 +286,11 @@ func (h *loopHandler) serve(c *connection) {
 	c.unsent = c.batch
 	switch {
 	case !h.sendBatch(c) || !isClosing:
-	case awaitsClose:
-		h.loop.Part(c.id, closeTimeout)
-	default:
+	case !awaitsClose:
 		h.loop.Refuse(c.id, closeTimeout, nil, reason)
+	case !c.isParting:
+		c.isParting = true
+		h.loop.Part(c.id, closeTimeout)
 	}
 }
 

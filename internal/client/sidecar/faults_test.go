@@ -73,6 +73,38 @@ func TestAGapEndsTheSession(t *testing.T) {
 	}
 }
 
+func TestARestartOfAllNodesEndsASubscribersSession(t *testing.T) {
+	b := startBench(t, "", Config{})
+	subscriber, callee := b.program(), b.program()
+	subscriber.request(`[32,1,{},"com.a"]`, `[33,1,*]`)
+	callee.request(`[64,1,{},"com.p"]`, `[65,1,$reg]`)
+
+	b.proxy.Route("node", addressOf(startNode(t, "").URLs()[0]))
+	b.disconnect()()
+
+	subscriber.expect(`[6,*,"kleeblatt.close.events_lost"]`)
+	callee.request(`[16,2,{"acknowledge":true},"com.a"]`, `[17,2,*]`)
+	callee.request(`[48,3,{},"com.p"]`, `[68,*,$reg,{}]`)
+}
+
+func TestATestamentIsRestored(t *testing.T) {
+	b := startBench(t, "", Config{})
+	p, watcher := b.program(), b.direct()
+	watcher.request(`[32,1,{},"com.state"]`, `[33,1,$sub]`)
+	p.request(`[48,1,{},"wamp.session.add_testament",["com.state",["gone"],{}]]`, `[50,1,*`)
+	p.send(`[16,2,{"retain":true,"acknowledge":true},"com.state",["here"]]`)
+	p.expect(`[17,2,*]`)
+	watcher.expect(`[36,$sub,*,["here"]]`)
+
+	reconnect := b.disconnect()
+	watcher.expect(`[36,$sub,*,["gone"]]`)
+	reconnect()
+	watcher.expect(`[36,$sub,*,["here"]]`)
+
+	p.conn.Close()
+	watcher.expect(`[36,$sub,*,["gone"]]`)
+}
+
 func TestALongOutageEndsTheSession(t *testing.T) {
 	b := startBench(t, "", Config{OutageTimeout: 100 * time.Millisecond})
 	p := b.program()
@@ -117,8 +149,7 @@ func TestAProgramThatDoesNotReadIsDisconnected(t *testing.T) {
 	publisher.awaitResult("wamp.session.count", ",[2]]")
 }
 
-// TestAFastPublisherWaits sends more publications than may be unacknowledged, and more bytes than
-// the sidecar reads ahead.
+// TestAFastPublisherWaits sends more publications than may be unacknowledged.
 func TestAFastPublisherWaits(t *testing.T) {
 	const count = 10_000
 	b := startBench(t, "", Config{})
@@ -128,7 +159,7 @@ func TestAFastPublisherWaits(t *testing.T) {
 	lift := b.proxy.Stall(faultproxy.All)
 	text := strings.Repeat("x", 1<<10)
 	for i := range count {
-		if i == count*8/10 { // the sidecar's limits are nearly reached
+		if i == count*7/10 { // the sidecar would soon stop reading
 			lift()
 		}
 		p.send(`[16,1,{},"com.a",[%d,%q]]`, i, text)

@@ -138,7 +138,9 @@ func TestProgramsSeeWhatANodeSends(t *testing.T) {
 		t.Run(name+"/node", func(t *testing.T) { play(t, startNode(t, "").URLs()[0], wamp.JSON, script) })
 
 		for _, s := range []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR} {
-			t.Run(name+"/"+s.String(), func(t *testing.T) { play(t, startBench(t, "", Config{}).sidecar.URL(), s, script) })
+			t.Run(name+"/"+s.String(), func(t *testing.T) {
+				play(t, startBench(t, "", Config{}).sidecar.URL(), s, script)
+			})
 		}
 	}
 }

@@ -183,9 +183,10 @@ func (s *subscriber) OnGap(gap client.Gap) {
 	}
 
 	// The events of an unreachable node arrive when it returns, or another notice follows then. A
-	// subscription that is made while a node is absent starts there when the node returns.
-	isAboutAbsentNode := gap.Reason == gapUnreachable ||
-		(gap.Reason == gapNoStart && s.firstSession == p.relay.SessionID())
+	// subscription that is made while a node is absent starts there when the node returns. A notice
+	// names no node if the cluster has forgotten it, as after a restart of all nodes.
+	isNewSubscription := gap.Reason == gapNoStart && s.firstSession == p.relay.SessionID()
+	isAboutAbsentNode := gap.Node != "" && (gap.Reason == gapUnreachable || isNewSubscription)
 	switch {
 	case gap.Complete:
 		p.log(slog.LevelInfo, "a node has crashed, but no acknowledged event is lost", "node", gap.Node)

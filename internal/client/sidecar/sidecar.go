@@ -78,6 +78,7 @@ func Start(cfg Config) (*Sidecar, error) {
 			return newLoopHandler(l, cfg.StallTimeout, s.startProgram)
 		},
 		CheckOrigin: checkOrigin,
+		SharesCPU:   true,
 		Limits: transport.Limits{
 			ConnectionsMax:       maxPrograms,
 			FirstMessageBytesMax: transport.DefaultMessageBytesMax,

@@ -291,6 +291,7 @@ var testsMayImport = map[string][]string{
 	"transport":               {"internal/client", "internal/wamp/codec"},
 	"gossip/node":             {"transport/client", "internal/client", "internal/auth", "internal/wamp"},
 	"transport/client/outbox": {"internal/node"},
+	"internal/client/sidecar": {"internal/node"},
 	"transport/client":        {"internal/node", "internal/node/config"}, // a real router in process
 	"internal/node":           {"internal/client", "github.com/tinylib/msgp"},
 	"internal/router/worker":  {"internal/testing/routertest", "internal/router/tables"},

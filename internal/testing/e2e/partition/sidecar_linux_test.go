@@ -1,9 +1,12 @@
 package partition
 
 import (
+	"strings"
 	"testing"
 
+	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/wamp"
 )
 
 func TestProcessSidecarHidesAShortPartition(t *testing.T) {
@@ -17,9 +20,29 @@ func TestProcessSidecarHidesAShortPartition(t *testing.T) {
 			return alone.State(other) == "hidden" && other.State(alone) == "hidden"
 		})
 	}
+
+	// Each side gets a callee of one procedure, and the later one loses the conflict.
+	var rivals []*client.Client
+	var loser e2e.Sidecar
+	for _, node := range c.Nodes[:2] {
+		loser = e2e.StartSidecar(t, node)
+		rival := e2e.Connect(t, client.Config{NoReconnect: true}, loser.URL)
+		e2e.Register(t, rival, "com.contested", wamp.Single, node.Name)
+		rivals = append(rivals, rival)
+	}
+
 	network.SetPort(0, "up")
 	c.AwaitMesh()
 
 	programs.AwaitTraffic()
 	programs.ExpectNoLoss()
+
+	e2e.Eventually(t, "the loser stands by", func() bool {
+		return strings.Contains(loser.Log.String(), wamp.ErrProcedureAlreadyExists)
+	})
+	rivals[0].Close()
+	e2e.Eventually(t, "the loser has the procedure again", func() bool {
+		got, _ := e2e.Call(t, rivals[1], "com.contested")
+		return got == `["n2"]`
+	})
 }
