@@ -158,12 +158,14 @@ func TestAFastPublisherWaits(t *testing.T) {
 
 	lift := b.proxy.Stall(faultproxy.All)
 	text := strings.Repeat("x", 1<<10)
-	for i := range count {
-		if i == count*7/10 { // the sidecar would soon stop reading
-			lift()
+	go func() { // the node would disconnect a subscriber that does not read meanwhile
+		for i := range count {
+			if i == count*7/10 { // the sidecar would soon stop reading
+				lift()
+			}
+			p.write(fmt.Appendf(nil, `[16,1,{},"com.a",[%d,%q]]`, i, text))
 		}
-		p.send(`[16,1,{},"com.a",[%d,%q]]`, i, text)
-	}
+	}()
 
 	for i := range count {
 		got, err := subscriber.read()
