@@ -76,8 +76,8 @@ func TestDrainWaitsForCalls(t *testing.T) {
 		t.Errorf("a call with no other callee: %v %s", m.Type, m.URI)
 	}
 	for _, final := range []bool{false, true} {
-		for _, id := range []uint64{one, two} {
-			callee.send(codec.AppendYield(nil, ser, id, !final, number(id, 0)))
+		for i, id := range []uint64{one, two} {
+			callee.send(codec.AppendYield(nil, ser, id, !final, number(uint64(i+1), 0)))
 		}
 		for i, c := range []*client{near, far} {
 			if m := c.expect(wamp.Result); numberOf(m) != uint64(i+1) || m.Options.Progress == final {
