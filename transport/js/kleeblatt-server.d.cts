@@ -28,7 +28,12 @@ export interface Backend {
   /** Signs a token with which the user logs in. A numeric id becomes a string. */
   token(user: UserId, options?: TokenOptions): Promise<string>;
   /** Resolves when a node has accepted the event. It rejects with a BridgeError. */
-  publish(topic: string, args?: unknown[], options?: RequestOptions): Promise<{id: number; not_recorded?: string}>;
+  publish(topic: string, args?: unknown[], options?: RequestOptions): Promise<Published>;
+  /**
+   * Publishes any number of events in order, with as few requests as possible. `timeout` applies to each request. It checks all
+   * events before it sends any, and rejects with a PublishAllError unless a node has accepted all.
+   */
+  publishAll(publications: readonly Publication[], options?: Pick<RequestOptions, "timeout">): Promise<Published[]>;
   /** Resolves with a single result as it is, and with anything more as a `Result`. It rejects with a BridgeError. */
   call<T = any>(procedure: string, args?: unknown[], options?: RequestOptions): Promise<T>;
   /**
@@ -57,6 +62,17 @@ export interface RequestOptions {
   timeout?: number;
 }
 
+export interface Publication extends Omit<RequestOptions, "timeout"> {
+  topic: string;
+  args?: unknown[];
+}
+
+export interface Published {
+  id: number;
+  /** Why a history of the topic has not recorded the event. */
+  not_recorded?: string;
+}
+
 export interface RecheckOptions extends Pick<RequestOptions, "timeout"> {
   /**
    * By default, `recheck` resolves when every node has applied the decisions, for which the nodes call your backend. It retries
@@ -67,15 +83,28 @@ export interface RecheckOptions extends Pick<RequestOptions, "timeout"> {
 
 /** A request to the bridge has failed. This is not a WampError, so a procedure does not pass it on to its caller. */
 export class BridgeError extends Error {
-  private constructor();
+  protected constructor();
   name: "BridgeError";
-  /** After "wamp.error.timeout" and "wamp.error.network_failure", the request may have taken effect. */
+  /** After the URIs that end in timeout, network_failure and may_have_run, the request may have taken effect. */
   uri: string;
   /** The status of the response, if there was one. */
   status: number | undefined;
   args: any[];
   /** After an incomplete recheck, `unconfirmed` lists the nodes of the latest result. */
   kwargs: Record<string, any>;
+}
+
+/** Not all events of `publishAll` were published. `uri` is that of the first event in doubt, or else of the first failure. */
+export class PublishAllError extends BridgeError {
+  private constructor();
+  /** The result or the error of each event, in the order of the list. */
+  results: (Published | BridgeError)[];
+  /** The indexes of the events that a node has accepted. */
+  published: number[];
+  /** The indexes of the events that were refused or not sent. Sending them again causes no duplicate. */
+  notPublished: number[];
+  /** The indexes of the events that may have been published. */
+  inDoubt: number[];
 }
 
 export interface HandlerOptions<Patterns = Record<string, unknown>> {

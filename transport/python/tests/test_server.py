@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 from unittest.mock import Mock
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -107,7 +108,7 @@ def test_request_skips_nodes_that_it_cannot_reach(node, unreachable, monkeypatch
 
         lookups.reset_mock()
         backend.recheck("ann")
-        assert lookups.call_count == 1
+        assert {call.args[:2] for call in lookups.call_args_list} <= {("127.0.0.1", urlsplit(node).port)}
 
         with pytest.raises(BridgeError, match=r"unavailable.*was not sent"):
             Backend(dead, **SECRETS).publish("app.a", timeout=0.2)

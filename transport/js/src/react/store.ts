@@ -55,14 +55,19 @@ export class Feed<View extends BaseView, Props, Command = never> {
   }
 
   update(change: Partial<View>): void {
-    if (!this.signal.aborted) this.store.show({...this.view, ...change});
+    if (!this.signal.aborted) this.store.show({...this.view, ...change}, "soon");
   }
 }
 
 export type AnyStore = Store<any, any, any>;
 
+/** When React learns of a change. A render that happens earlier for another reason already shows it. */
+type Urgency = "now" | "soon";
+
 export interface StoreOwner {
   session(): HostedSession;
+  /** Calls the store's `notify`, at once or together with those of other stores. */
+  notifySoon(store: AnyStore): void;
   /** Called when a run of the source is live for the first time. */
   onlive(store: AnyStore): void;
   /** Called when the source has ended by itself. */
@@ -135,19 +140,25 @@ export class Store<View extends BaseView, Props, Command = never> {
     this.#stop(this.#source.initial);
   }
 
-  end(error?: Error): void {
+  end(error?: Error, urgency?: Urgency): void {
     const view = {...this.#source.ended, error};
     for (const reader of this.mounted) reader.ended = view;
-    this.#stop(view);
+    this.#stop(view, urgency);
   }
 
-  show(view: View): void {
+  show(view: View, urgency: Urgency = "now"): void {
     this.view = view;
     if (view.status === "live" && !this.#wasLive) {
       this.#wasLive = true;
       for (const reader of this.mounted) reader.ended = undefined;
       this.#owner.onlive(this);
     }
+
+    if (urgency === "now") this.notify();
+    else this.#owner.notifySoon(this);
+  }
+
+  notify(): void {
     for (const notify of Array.from(this.visible.keys())) notify();
   }
 
@@ -161,14 +172,14 @@ export class Store<View extends BaseView, Props, Command = never> {
 
     if (signal.aborted) return;
     this.#owner.onend(this, error);
-    this.end(error);
+    this.end(error, "soon");
   }
 
-  #stop(view: View): void {
+  #stop(view: View, urgency?: Urgency): void {
     this.#running?.abort();
     this.#running = undefined;
     this.oncommand = undefined;
-    this.show(view);
+    this.show(view, urgency);
     // Otherwise React would reveal a hidden component with its previous view.
     const notified = new Set(this.visible.values());
     for (const reader of this.mounted) {

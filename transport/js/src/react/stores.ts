@@ -7,6 +7,10 @@ type AnyReader = Reader<any, any, any>;
 
 const maxRetryDelay = 10_000;
 const maxEndedTopics = 1024;
+/** Up to this many stores, each change renders at once, so that tests of components need no timer. */
+const maxUnbatchedStores = 100;
+/** About one frame, in milliseconds. */
+const batchTime = 16;
 
 /** The latest end of a topic's hooks. */
 interface End {
@@ -26,6 +30,8 @@ export class Stores implements StoreOwner {
   /** Set when the session is closed for good. It is applied to each store instead of starting it. */
   #finish?: (store: AnyStore) => void;
   #hasEnded = false;
+  /** The stores whose hooks the pending timer will notify. */
+  #changed = new Set<AnyStore>();
 
   constructor(session: () => HostedSession, acceptsSeeds: boolean) {
     this.session = session;
@@ -95,6 +101,23 @@ export class Stores implements StoreOwner {
   endAll(error?: Error): void {
     this.#hasEnded = true;
     this.#finishAll((store) => store.end(error));
+  }
+
+  /**
+   * A browser delivers each message in a task of its own. React renders after each task that has changed a store, and
+   * visits all siblings of the component, so the rows of a long list must share their renders.
+   */
+  notifySoon(store: AnyStore): void {
+    if (this.#stores.size <= maxUnbatchedStores) return store.notify();
+
+    if (!this.#changed.size) setTimeout(() => this.#notifyChanged(), batchTime);
+    this.#changed.add(store);
+  }
+
+  #notifyChanged(): void {
+    const changed = this.#changed;
+    this.#changed = new Set();
+    for (const store of changed) store.notify();
   }
 
   onlive(store: AnyStore): void {

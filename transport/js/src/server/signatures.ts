@@ -3,12 +3,17 @@
 import type {BackendOptions, TokenOptions, UserId} from "../../kleeblatt-server.js";
 import {type Bytes, fromBase64, randomToken, toBase64, utf8} from "../bytes.ts";
 import {json} from "../json.ts";
+import {builtin} from "../runtime.ts";
 import {authidOf, checkKeys, required} from "./settings.ts";
 
 const maxSkewSeconds = 300;
 const maxBodyBytes = 32 << 20;
 
-async function hmac(secret: Bytes, data: BufferSource): Promise<Bytes> {
+async function hmac(secret: Bytes, data: Bytes): Promise<Bytes> {
+  // In Node.js, Web Crypto passes each operation to another thread.
+  const native = builtin("node:crypto")?.createHmac?.("sha256", secret);
+  if (native) return new Uint8Array(native.update(data).digest());
+
   const key = await crypto.subtle.importKey("raw", secret, {name: "HMAC", hash: "SHA-256"}, false, ["sign"]);
   return new Uint8Array(await crypto.subtle.sign("HMAC", key, data));
 }

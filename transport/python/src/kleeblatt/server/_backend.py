@@ -3,13 +3,13 @@
 import math
 import secrets
 import time
-from collections.abc import Mapping, Sequence
-from typing import Any, NotRequired, TypedDict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
-from .. import _checks
 from .._values import value_of
-from ._bridge import Bridge
+from ._bridge import Bridge, encode
 from ._handler import Authenticator, Dispatcher, Handler, Procedure
+from ._publications import Publication, Published, encode_publication, publish_list
 from ._rules import Check, Entry, Rules, require_plain_function
 from ._settings import UserId, authid_of, read_secret
 from ._signatures import sign_token
@@ -17,16 +17,8 @@ from ._signatures import sign_token
 DEFAULT_TIMEOUT = 5
 
 
-class Published(TypedDict):
-    id: int
-    not_recorded: NotRequired[str]
-    """Why a history of the topic has not recorded the event."""
-    ignored: NotRequired[list[str]]
-    """The options that the node does not know."""
-
-
 class Backend:
-    """Opens no connection. Each setting is checked when it is used, so a build needs no secrets.
+    """Connects at its first request. Each setting is checked when it is used, so a build needs no secrets.
 
     The defaults match the configuration that `kleeblatt init` writes.
 
@@ -88,14 +80,18 @@ class Backend:
 
         `options` has WAMP's names, such as `exclude_authid`. `timeout` is in seconds, for all attempts together.
         """
-        _checks.recipients(options)
-        if options and (options.get("retain") or options.get("x_retain_for")):
-            # The bridge of release 0.12 lacks this default.
-            options = {"x_retain_required": True, **options}
-
-        message = {"topic": topic, "args": args, "kwargs": kwargs, "options": options}
-        published: Published = self._bridge.send("publish", message, timeout)
+        published: Published = self._bridge.send(encode_publication(topic, args, kwargs, options), timeout)
         return published
+
+    def publish_all(
+        self, publications: Iterable[Publication], /, *, timeout: float = DEFAULT_TIMEOUT
+    ) -> list[Published]:
+        """Publishes any number of events in order, with as few requests as possible.
+
+        It checks all events before it sends any, and raises PublishAllError unless a node has accepted all.
+        `timeout` applies to each request.
+        """
+        return publish_list(publications, lambda message: self._bridge.send(message, timeout))
 
     def call(
         self,
@@ -108,8 +104,7 @@ class Backend:
     ) -> Any:
         """Returns a single result as it is, and anything more as a `kleeblatt.Result`, or raises BridgeError."""
         options = {"timeout": math.ceil(timeout * 1000), **(options or {})}
-        message = {"procedure": procedure, "args": args, "kwargs": kwargs, "options": options}
-        reply = self._bridge.send("call", message, timeout)
+        reply = self._bridge.send(encode("call", procedure, args, kwargs, options), timeout)
         return value_of(reply["args"], reply.get("kwargs", {}))
 
     def recheck(self, user: UserId, *, wait: bool = True, timeout: float = DEFAULT_TIMEOUT) -> None:
