@@ -55,3 +55,23 @@ jobs:
         with:
           name: client-transcripts
           path: /tmp/kleeblatt-clients*
+
+  applications:
+    name: Buildbot and ocs
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    # The tests create network namespaces.
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Let root use the checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: apt-get update -q && apt-get install -qy --no-install-recommends iproute2 nftables nginx python3-venv
+      - run: make processes SUITES=applications

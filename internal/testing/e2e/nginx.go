@@ -71,11 +71,17 @@ func StartNginx(t *testing.T, conf string) string {
 	}
 	conf = strings.ReplaceAll(conf, "listen 80", "listen "+address)
 	dir := t.TempDir()
+	StartProxy(t, address, "nginx", NginxMainConfig(dir, conf), "-p", dir, "-c")
+	return address
+}
+
+// NginxMainConfig returns a whole configuration with the given contents of its http block. nginx
+// then stays in the foreground, and writes only to dir.
+func NginxMainConfig(dir, conf string) string {
 	temp := ""
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		temp += fmt.Sprintf("%s_temp_path %s;\n", kind, filepath.Join(dir, kind))
 	}
-	StartProxy(t, address, "nginx", "daemon off; master_process off; error_log stderr; pid "+filepath.Join(dir, "pid")+
-		";\nevents {}\nhttp {\naccess_log off;\n"+temp+conf+"}\n", "-p", dir, "-c")
-	return address
+	return "daemon off; master_process off; error_log stderr; pid " + filepath.Join(dir, "pid") +
+		";\nevents {}\nhttp {\naccess_log off;\n" + temp + conf + "}\n"
 }

@@ -5,6 +5,7 @@ package e2e
 import (
 	"os/exec"
 	"regexp"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -23,11 +24,17 @@ var sidecarURL = regexp.MustCompile(`"the sidecar is listening","url":"([^"]+)"`
 // StartSidecar starts a sidecar for the nodes, on a free port.
 func StartSidecar(t *testing.T, nodes ...*Node) Sidecar {
 	t.Helper()
-	args := []string{"sidecar", "--listen", "ws://127.0.0.1:0/ws"}
+	return StartSidecarWithPrefix(t, nil, nodes...)
+}
+
+// StartSidecarWithPrefix is like StartSidecar, with a command prefix such as ip netns exec.
+func StartSidecarWithPrefix(t *testing.T, prefix []string, nodes ...*Node) Sidecar {
+	t.Helper()
+	args := slices.Concat(prefix, []string{Built(t, Build), "sidecar", "--listen", "ws://127.0.0.1:0/ws"})
 	for _, node := range nodes {
 		args = append(args, node.WS())
 	}
-	s := Sidecar{Process: StartProcess(t, "the sidecar", exec.Command(Built(t, Build), args...), syscall.SIGTERM)}
+	s := Sidecar{Process: StartProcess(t, "the sidecar", exec.Command(args[0], args[1:]...), syscall.SIGTERM)}
 
 	Eventually(t, "the sidecar listens", func() bool { return sidecarURL.MatchString(s.Log.String()) })
 	s.URL = sidecarURL.FindStringSubmatch(s.Log.String())[1]
