@@ -41,10 +41,15 @@ const tests = {
       const pattern = await run("build/pubsub.md", "Pattern subscriptions", {session});
       const newest = await run("build/pubsub.md", "Rate-limited subscriptions", {session});
       await run("build/pubsub.md", "Choosing the recipients", {session: publisher});
-      assert((await run("build/pubsub.md", "Acknowledgements", {session: publisher}, "id")).value > 0);
+      assert(await publisher.publish("com.shop.orders", [{item: "tea"}]) > 0);
       await expectOutput(pattern, ["com.shop.orders", [{item: "tea"}]]);
       for (const price of [1, 2, 3]) publisher.publish("com.example.price", [price]);
       await until(() => newest.logged.at(-1)?.[0] === 3, "the last price");
+
+      const rows = [];
+      await session.subscribe("com.example.rows", ({args}) => rows.push(args[0]));
+      await run("build/pubsub.md", "Publishing in a loop", {publisher, rows: [1, 2, 3]});
+      await until(() => `${rows}` === "1,2,3", "the rows of the loop");
     },
 
     async dashboards() {
