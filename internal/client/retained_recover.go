@@ -68,6 +68,11 @@ func (sub *Subscription) updateStaleness(requestedRetained bool) {
 	// A move or a resume loses no event, but it can lose a correction or a cleared event.
 	isMove := sub.session != nil && sub.session.isReplaced
 	sub.isStale = sub.retainedFilter != nil && !requestedRetained
+	if sub.isStale && !isMove {
+		// Until its probe, the retained events are for other handlers, and can overtake its replay.
+		// In a move, those that the old session has requested can still arrive.
+		sub.retainedFilter.stopExpectingRetainedEvents()
+	}
 
 	// On a slow line, the probe of a pattern may never end, so it is not repeated.
 	sub.needsProbe = isMove || (sub.isKept && (sub.match == wamp.Exact || !wasInterrupted))
