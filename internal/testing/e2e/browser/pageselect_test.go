@@ -64,9 +64,13 @@ func TestPageFindsAnyURIInBrowser(t *testing.T) {
 	}
 	ann := loginAs(t, c.Nodes[0], "ann")
 	used := 1 // the busy URIs fill the top lists first
+	began := time.Now()
 	repeat(t, func() {
+		// A slow machine makes the rounds larger, so that the rare URI is still used every few seconds.
+		due := int(time.Since(began) / (2 * time.Millisecond))
+
 		var group sync.WaitGroup
-		for range 10 {
+		for range min(due-used, 3*busyURIs) {
 			uri := fmt.Sprint("app.busy.", used%busyURIs)
 			if used%(3*busyURIs) == 0 {
 				uri = "app.x.rare"
