@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"encoding/json"
+	"math"
 	"reflect"
 	"runtime"
 	"testing"
@@ -71,7 +72,11 @@ func TestBytesAreCopiedOnceInEachDirection(t *testing.T) {
 		var err error
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		allocations := testing.AllocsPerRun(runs-1, func() { err = argsFor(s, data).Decode(&got) })
+		// The count includes the goroutines of the test's node, so only the lowest one is exact.
+		allocations := math.Inf(1)
+		for range runs / 2 { // each has a run to warm up
+			allocations = min(allocations, testing.AllocsPerRun(1, func() { err = argsFor(s, data).Decode(&got) }))
+		}
 		runtime.ReadMemStats(&after)
 
 		if err != nil || !bytes.Equal(got, data) {
