@@ -21,7 +21,7 @@ type Frame struct {
 	Optional int    // the number of further EVENTs that resumable sessions may get
 	Events   uint64 // the number of EVENTs handed to connections, or waiting for their payload to be transcoded
 	// the number of EVENTs that were too large for their receiver, not representable in its
-	// serializer, or quarantined
+	// serializer, quarantined, or values that slow_consumer: drop has dropped
 	Withheld uint64
 	PassedOn int // the number of frames with the same publication that the worker has sent on
 }
@@ -53,6 +53,9 @@ func observeStep(w *worker.Worker, index int, report func(Frame)) func(*worker.I
 		f.Events -= after.EventsRetained - before.EventsRetained
 		f.Withheld = after.EventsTooLarge + after.EventsUncarriable - before.EventsTooLarge - before.EventsUncarriable
 		f.Withheld += after.EventsQuarantined - before.EventsQuarantined
+		if frame.Flags&wire.FlagRetain != 0 { // other events are dropped later, by the outbox
+			f.Withheld += after.EventsDropped - before.EventsDropped
+		}
 		for i := range out[at:] {
 			e := &out[at+i]
 			to := 1

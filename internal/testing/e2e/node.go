@@ -67,8 +67,8 @@ func (nd *Node) Run(args []string) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+nd.Temp, "XDG_RUNTIME_DIR=") // sockets then go to TMPDIR too
 
-	// A node has one worker per CPU unless the test sets their number. Worker 0 alone would hide the
-	// faults between a worker and the cluster loop.
+	// A node has one worker per CPU unless the test sets their number. Worker 0 alone would hide
+	// the faults between a worker and the cluster loop.
 	if runtime.GOMAXPROCS(0) == 1 {
 		cmd.Env = append(cmd.Env, "GOMAXPROCS=2")
 	}

@@ -117,10 +117,11 @@ func (l *line) connect(tokenLifetime time.Duration) *randomObject {
 func (l *line) observe(e transcriptEntry) {
 	m := message(e.values)
 	c := l.connections[e.connNumber]
-	if m.typeName() == "SUBSCRIBED" && m.at(3) != nil {
+	// c is nil for a message that the proxy records after its connection has ended.
+	if c != nil && m.typeName() == "SUBSCRIBED" && m.at(3) != nil {
 		l.run.checker.RespondedEarly(c.clientName, fmt.Sprint(c.requests[m.at(1)].at(3)))
 	}
-	if m.typeName() == "CALL" && m.at(3) == "kleeblatt.session.resume" {
+	if c != nil && m.typeName() == "CALL" && m.at(3) == "kleeblatt.session.resume" {
 		l.run.checker.ResumeSent(c.clientName)
 	}
 

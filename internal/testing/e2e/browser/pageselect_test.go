@@ -66,7 +66,8 @@ func TestPageFindsAnyURIInBrowser(t *testing.T) {
 	used := 1 // the busy URIs fill the top lists first
 	began := time.Now()
 	repeat(t, func() {
-		// A slow machine makes the rounds larger, so that the rare URI is still used every few seconds.
+		// A slow machine makes the rounds larger, so that the rare URI is still used every few
+		// seconds.
 		due := int(time.Since(began) / (2 * time.Millisecond))
 
 		var group sync.WaitGroup
