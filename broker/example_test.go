@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
 )
 
@@ -11,10 +12,10 @@ import (
 // sessions of this worker.
 func Example() {
 	const worker, id = 0, 4711
-	key := broker.Key{Match: wamp.Prefix, Topic: "com.shop."}
+	key := topics.Key{Match: wamp.Prefix, Topic: "com.shop."}
 
 	var local broker.Local
-	var index *broker.Index
+	var index *topics.Index
 	for _, slot := range []broker.Slot{7, 3, 5} {
 		first, _ := local.Add(id, slot)
 		if first { // only the first local subscriber changes the index
@@ -23,7 +24,7 @@ func Example() {
 	}
 	index = index.WithNode(key, id, 2, true)
 
-	filter := broker.Filter{Has: broker.HasExclude, Exclude: []uint64{103}}
+	filter := topics.Filter{Has: topics.HasExclude, Exclude: []uint64{103}}
 	for _, entry := range index.Match([]byte("com.shop.price"), nil) {
 		for _, slot := range local.Subscribers(entry.ID) {
 			session := 100 + uint64(slot)

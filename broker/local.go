@@ -2,6 +2,9 @@ package broker
 
 import "kleeblatt/internal/base/pagedarray"
 
+// Slot is the index of a session in its worker's session table.
+type Slot uint32
+
 // NoSlot is an invalid slot. In a slice returned by [Local.Subscribers], it takes the place of a
 // session that has unsubscribed since the slice was returned.
 const NoSlot = ^Slot(0)

@@ -1,16 +1,14 @@
 package broker
 
-// minEntriesToCompact is the threshold for compaction: a container that has never held more entries
-// is too small to be worth compacting.
-const minEntriesToCompact = 4096
+import "kleeblatt/internal/route/topics"
 
 // Tidy compacts l to release memory if at least three quarters of its peak capacity is unused, and
 // reports whether it did so. It preserves the order of subscribers and of subscriptions. Its
 // amortized cost is a small multiple of the cost of the removals that freed the capacity. Tidy must
 // not be called during an iteration over l.
 func (l *Local) Tidy() bool {
-	if !MostlyFree(l.listsAllocated, int(l.listsAllocated)-len(l.freeListIndexes)) &&
-		!MostlyFree(l.edgesAllocated, l.subscriptionEdgeCount) {
+	if !topics.MostlyFree(l.listsAllocated, int(l.listsAllocated)-len(l.freeListIndexes)) &&
+		!topics.MostlyFree(l.edgesAllocated, l.subscriptionEdgeCount) {
 		return false
 	}
 
@@ -57,17 +55,4 @@ func (l *Local) Tidy() bool {
 	}
 
 	return true
-}
-
-// MostlyFree reports whether a container is worth compacting, given its peak number of entries
-// (used) and its current number (now).
-func MostlyFree(used uint32, now int) bool { return used > minEntriesToCompact && now < int(used)/4 }
-
-// Packed returns a copy of m that is sized for its current contents, because Go maps never shrink.
-func Packed[K comparable, V any](m map[K]V) map[K]V {
-	out := make(map[K]V, len(m))
-	for k, v := range m {
-		out[k] = v
-	}
-	return out
 }

@@ -21,10 +21,10 @@
 //	raw        the file format of scenario results
 //	report     tables, plots and verdicts from those results
 //
-// They share the packages bare, blocks, jsonl and receipt in chaos/internal, and child, procfs,
+// They share the packages bare, blocks, jsonl and receipt in chaos/lab, and child, procfs,
 // scrape, stats, task and testbed in internal/testing. The second group is outside chaos because
-// cmd/kleeblatt-chaos cannot import chaos/internal.
+// cmd/kleeblatt-chaos cannot import chaos/lab.
 //
-// chaos/internal also has separate programs, such as partitiondemo, backendbench, jetstream and
+// chaos/lab also has separate programs, such as partitiondemo, backendbench, jetstream and
 // syncbench. The package comment of each names its make target.
 package chaos

@@ -3,7 +3,6 @@ package dealer
 import (
 	"fmt"
 	"slices"
-	"sync"
 	"testing"
 
 	"kleeblatt/internal/wamp"
@@ -562,35 +561,6 @@ func BenchmarkCall(b *testing.B) {
 				invs.Close(invs.FindByOrigin(1, 0, *id))
 				calls.Close(calls.FindByID(*id))
 				*id = next()
-			}
-		})
-	}
-}
-
-// indexOf returns an index with n procedures, and some of their names.
-func indexOf(n int) (x *Index, procedures [][]byte) {
-	for i := range n {
-		p := fmt.Sprintf("com.example.service.%07d.get", i*7919%n)
-		x = x.WithCallee(Key{wamp.Exact, p}, uint64(i), wamp.RoundRobin, Callee{Session: uint64(i)})
-		if i < 1<<12 {
-			procedures = append(procedures, []byte(p))
-		}
-	}
-	return x, procedures
-}
-
-func BenchmarkIndexMatch(b *testing.B) {
-	for _, n := range []int{1, 1000, 1_000_000} {
-		// a million takes seconds, and -count runs this several times
-		once := sync.OnceValues(func() (*Index, [][]byte) { return indexOf(n) })
-		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			x, procedures := once()
-
-			b.ReportAllocs()
-			for i := 0; b.Loop(); i++ {
-				if x.Match(procedures[i%len(procedures)]).Pick(0, nil) == nil {
-					b.Fatal("Pick returned no callee")
-				}
 			}
 		})
 	}

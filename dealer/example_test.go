@@ -4,16 +4,17 @@ import (
 	"fmt"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route/procedures"
 	"kleeblatt/internal/wamp"
 )
 
 // This example routes calls to the callees of a shared registration, and their results back to the
 // caller.
 func Example() {
-	key := dealer.Key{Match: wamp.Exact, Procedure: "com.shop.buy"}
-	var index *dealer.Index
-	index = index.WithCallee(key, 99, wamp.RoundRobin, dealer.Callee{Session: 10, Order: 1})
-	index = index.WithCallee(key, 99, wamp.RoundRobin, dealer.Callee{Session: 20, Order: 2})
+	key := procedures.Key{Match: wamp.Exact, Procedure: "com.shop.buy"}
+	var index *procedures.Index
+	index = index.WithCallee(key, 99, wamp.RoundRobin, procedures.Callee{Session: 10, Order: 1})
+	index = index.WithCallee(key, 99, wamp.RoundRobin, procedures.Callee{Session: 20, Order: 2})
 
 	calls := dealer.NewCalls(1)
 	invocations := dealer.NewInvocations(1)

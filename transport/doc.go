@@ -118,7 +118,7 @@
 // anything else must be an HTTP request. The loop handles WebSocket handshakes itself
 // (conn_handshake.go). It passes any other request to a net/http server, along with the bytes
 // already read, and takes the connection back if a handshake arrives on it later (http_routes.go).
-// Package internal/web/cors decides which web origins may connect.
+// Package transport/cors decides which web origins may connect.
 //
 // # Compression
 //
@@ -136,6 +136,6 @@
 // # Dependencies
 //
 // The package imports internal/wamp for serializer numbers, internal/base/logsample to aggregate
-// log lines, internal/base/deflate, internal/base/reserve, internal/web/cors, transport/js,
+// log lines, internal/base/deflate, internal/base/reserve, transport/cors, transport/js,
 // gobwas/ws and quic-go.
 package transport

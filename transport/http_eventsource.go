@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/web/sse"
+	"kleeblatt/transport/sse"
 )
 
 // A browser's EventSource gives up after any status but 200. An EventSource that exceeds a

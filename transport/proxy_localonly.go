@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"kleeblatt/internal/web/cors"
+	"kleeblatt/transport/cors"
 )
 
 // A reverse proxy or a tunnel makes a loopback port public. A local-only listener therefore refuses

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/dealer"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route/procedures"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport/link"
 )
 
@@ -165,7 +165,7 @@ func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 		t.Fatalf("the unchanged routes cause the violations %q, want none", w.violations)
 	}
 
-	callee := func(remote bool) (*dealer.Registration, *dealer.Callee) {
+	callee := func(remote bool) (*procedures.Registration, *procedures.Callee) {
 		for x := range realm.Dealer.All {
 			for i := range x.Callees {
 				if (x.Callees[i].Node != 0) == remote {

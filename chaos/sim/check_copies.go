@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/broker/eventstore"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/worker"
 )
 
 // This file checks that an event has its promised copies when the publisher receives PUBLISHED.

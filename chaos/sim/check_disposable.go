@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -8,7 +8,7 @@ import (
 // A kept subscription must receive every event that was first sent after the subscription had
 // started. Each such pair of a subscription and an event is an expectedDelivery. Before its
 // deadline, the event must arrive or be covered by a gap notice. The only exceptions are those that
-// internal/store/eventstore/doc.go lists under "Losses without a notice": the events of an
+// broker/eventstore/doc.go lists under "Losses without a notice": the events of an
 // incarnation that no surviving node has learned of, those of a node whose name a second process
 // has taken, and those of a node that was given up before the subscription started, until it
 // returns. Testaments have their own rule (orphans.go).

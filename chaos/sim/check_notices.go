@@ -9,7 +9,7 @@ import (
 // Every gap notice needs a cause: a fault in the journal, or a limit that the client has exceeded.
 // The table of faults in docs/build/recovery.md defines which notices an isolated fault may cause.
 // Overlapping faults may cause any. See "Further gap notices" in
-// internal/store/eventstore/doc.go.
+// broker/eventstore/doc.go.
 
 const ruleGapNoticeHasCause = "gap notices have a cause"
 

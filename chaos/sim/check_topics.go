@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // historyChecker checks reads of histories with per_topic against the operation log
@@ -20,7 +20,8 @@ import (
 //     be newer. Each publication counts once, however often it was retried.
 //   - A notice has a cause.
 //
-// The exceptions and causes are in the doc.go of internal/store/pertopic and internal/store/roll.
+// The exceptions and causes are in the doc.go of internal/cluster/pertopic and
+// internal/cluster/roll.
 type historyChecker struct {
 	limits          route.TopicLimits
 	counters        *topicCounters

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // scriptedHistory builds the operation log of one topic by hand. Each operation takes one second.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"kleeblatt/internal/router/crossing"
+	"kleeblatt/internal/session/crossing"
 )
 
 // whyNotCrossed returns the reason for which no message can meet both a wait and an obstacle, or

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/router/crossing"
+	"kleeblatt/internal/session/crossing"
 )
 
 func TestEnoughNamesThePairsThatNeverMet(t *testing.T) {

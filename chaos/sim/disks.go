@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 

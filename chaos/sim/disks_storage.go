@@ -6,7 +6,6 @@ import (
 	"syscall"
 
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 // diskSpace is how much of a commit fits on a disk.
@@ -19,13 +18,13 @@ const (
 	spaceExhausted // a commit applies nothing
 )
 
-// cachedDisk is an eventstore.Storage with a page cache. A write survives the end of its process,
+// cachedDisk is an durable.Storage with a page cache. A write survives the end of its process,
 // but a power loss drops it unless a sync has followed.
 type cachedDisk struct {
 	random *rand.Rand
 	onSync func(changes []durable.Record)
 
-	synced   eventstore.MemoryStorage
+	synced   durable.MemoryStorage
 	unsynced []durable.Record // the changes since the last sync, in order
 	roll     []byte           // the saved list of nodes
 	space    diskSpace
@@ -45,16 +44,16 @@ func (d *cachedDisk) saveRoll(encoded []byte) {
 }
 
 // content returns the records that a process would read.
-func (d *cachedDisk) content() *eventstore.MemoryStorage {
+func (d *cachedDisk) content() *durable.MemoryStorage {
 	content := d.synced.Clone()
 	content.Commit(d.unsynced)
 	return content
 }
 
-// Load implements eventstore.Storage.
+// Load implements durable.Storage.
 func (d *cachedDisk) Load(each func(durable.Record)) error { return d.content().Load(each) }
 
-// Commit implements eventstore.Storage.
+// Commit implements durable.Storage.
 func (d *cachedDisk) Commit(changes []durable.Record) error {
 	fitting := d.changesThatFit(changes)
 	d.unsynced = append(d.unsynced, fitting...)
@@ -98,7 +97,7 @@ func (d *cachedDisk) sync() {
 	d.onSync(changes)
 }
 
-// Replace implements eventstore.Storage.
+// Replace implements durable.Storage.
 func (d *cachedDisk) Replace(records []durable.Record, _ bool) error {
 	if d.space != spaceAvailable {
 		return syscall.ENOSPC
@@ -111,5 +110,5 @@ func (d *cachedDisk) Replace(records []durable.Record, _ bool) error {
 	return d.Commit(append(deletions, records...))
 }
 
-// Size implements eventstore.Storage. The nodes only report the size, so it is not computed.
+// Size implements durable.Storage. The nodes only report the size, so it is not computed.
 func (d *cachedDisk) Size() int64 { return 0 }

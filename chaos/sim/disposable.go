@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // A run with the feature disposable is a deployment on a container platform. The platform replaces

@@ -12,10 +12,10 @@
 //	                   └ membership: each observer's beliefs, late and sometimes wrong
 //	                   ─▶ tables (invariants), traffic (clients' messages) ─▶ violations, counters, digest
 //
-// This is possible because crdt, gossip, broker, dealer, transport/link, internal/router/worker and
-// internal/router/tables are deterministic state machines, and the executors of internal/node get
-// their loops, clocks and randomness from outside (chaos/simnode). So the simulator runs all
-// production code except sockets and SWIM.
+// This is possible because crdt, gossip, broker, dealer, transport/link, internal/worker and
+// internal/cluster/tables are deterministic state machines, and the executors of internal/node get
+// their loops, clocks and randomness from outside (internal/testing/simnode). So the simulator runs
+// all production code except sockets and SWIM.
 //
 // A World is a function of its Options: all randomness comes from the seed, and all ordering from
 // one heap of events. Its digest is a hash of everything that happened, so two runs with the same

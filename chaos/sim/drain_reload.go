@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // A real node drains and reloads on goroutines that block. The simulator runs the same code as

@@ -5,9 +5,9 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 
@@ -63,12 +63,12 @@ type durableHost struct {
 // simulatedDisk is a node's simulated storage, together with the writes that it must contain
 // according to the durability guarantee.
 type simulatedDisk struct {
-	*eventstore.MemoryStorage
+	*durable.MemoryStorage
 	requiredWrites map[*durableWrite]bool
 }
 
 func newDisk() *simulatedDisk {
-	return &simulatedDisk{new(eventstore.MemoryStorage), map[*durableWrite]bool{}}
+	return &simulatedDisk{new(durable.MemoryStorage), map[*durableWrite]bool{}}
 }
 
 const healthyCommitLatency = 30 * time.Millisecond
@@ -379,7 +379,7 @@ func (s *durableScenario) replaceDisks() {
 			w.logf("the disk of %s is damaged", h.name)
 			w.counters.DamagedDisks++
 			damagedFraction := w.random.Float64()
-			h.disk.SimulateDamage(func(eventstore.StoredRecord) bool { return w.withProbability(damagedFraction) })
+			h.disk.SimulateDamage(func(durable.StoredRecord) bool { return w.withProbability(damagedFraction) })
 			clear(h.disk.requiredWrites)
 		default:
 			w.logf("%s gets an empty disk", h.name)

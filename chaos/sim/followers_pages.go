@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/broker"
+	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
 )
 
@@ -160,7 +160,7 @@ func (r *pageRound) mayBeGone(value int) bool {
 
 // isWinning reports whether a publication is the newest event or tombstone that any node has.
 func (r *pageRound) isWinning(publication uint64) bool {
-	var newest *broker.RetainedEvent
+	var newest *topics.RetainedEvent
 	for _, x := range r.world.sites {
 		e := x.process.simNode.Realms().Get("realm1").Retained().Of(r.topic).Latest()
 		if e != nil && (newest == nil || e.Newer(newest)) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
 )
 
 // A run with the feature full-budget publishes more than limits.history_bytes holds on three nodes,

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/gossip"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/transport/link"
 )
 

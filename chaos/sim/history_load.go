@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 

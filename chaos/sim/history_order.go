@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 

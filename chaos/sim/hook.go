@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"kleeblatt/internal/router/hook"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/session/hook"
+	"kleeblatt/internal/worker"
 )
 
 // configureWorker applies the run's parameters to a worker's configuration. Half of the nodes also

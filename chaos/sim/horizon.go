@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 
@@ -34,7 +34,7 @@ const (
 type horizonScene struct {
 	world    *World
 	counters *strictnessCounters
-	disks    map[*site]*eventstore.MemoryStorage // nil if the realms are not durable
+	disks    map[*site]*durable.MemoryStorage // nil if the realms are not durable
 
 	userCount int
 	// the tokens that must be refused, and those that must be admitted
@@ -57,7 +57,7 @@ func horizonHooks(outer *World) featureHooks {
 
 		s := &horizonScene{world: w, counters: &outer.counters.strictness}
 		if random.IntN(3) > 0 {
-			s.disks = map[*site]*eventstore.MemoryStorage{}
+			s.disks = map[*site]*durable.MemoryStorage{}
 		}
 		w.hooks = append(w.hooks, featureHooks{configure: s.configure, onProcessExit: s.onProcessExit})
 
@@ -79,7 +79,7 @@ func (s *horizonScene) configure(p *process, c *simnode.Config) {
 	}
 
 	if s.disks[p.site] == nil {
-		s.disks[p.site] = new(eventstore.MemoryStorage)
+		s.disks[p.site] = new(durable.MemoryStorage)
 	}
 	c.Durable = true
 	c.Storage = s.disks[p.site]

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // shrunkenLimits replace the nodes' bounds on the work per step and the size of batches, so that a

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/client/resume"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -37,7 +37,7 @@ var listMutants = []mutant{
 		"lists: a meta procedure does not wait for the near peers",
 	},
 	{
-		"internal/router/tables/rooms.go",
+		"internal/cluster/tables/rooms.go",
 		"\t\trs.requestFirstList(r, m.Session)\n",
 		"\t\tr.memberListRequested = true\n",
 		"lists: a new member's list does not wait for the near peers",

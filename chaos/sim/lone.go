@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/wamp"
 )
 

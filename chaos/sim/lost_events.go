@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 

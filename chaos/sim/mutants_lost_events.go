@@ -40,7 +40,7 @@ var lostEventMutants = []mutant{
 		"lost-events: subscribers are closed during the partition",
 	},
 	{
-		"internal/router/worker/subscribe_lost.go",
+		"internal/worker/subscribe_lost.go",
 		" || w.isKept(slot, id) {",
 		" {",
 		"lost-events: a kept subscription is closed",

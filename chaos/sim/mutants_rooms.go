@@ -3,13 +3,13 @@ package sim
 // roomMutants break volatile events, and the positions of a room with many writers.
 var roomMutants = []mutant{
 	{
-		"internal/router/worker/publish.go",
+		"internal/worker/publish.go",
 		"len(to.keptSubscriptionKeys) > 0 && !f.IsVolatile() {",
 		"len(to.keptSubscriptionKeys) > 0 {",
 		"rooms: a volatile event is replayed",
 	},
 	{
-		"internal/store/eventstore/position_packed.go",
+		"broker/eventstore/position_packed.go",
 		"if visited <= listedCount ||",
 		"if visited <= streamCount ||",
 		"rooms: a position lacks its packed streams",

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/internal/router/tables"
+	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/tables"
+	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

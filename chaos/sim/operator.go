@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/wamp"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // scenario is the interface of a run with --durable, --histories, --disks or --single-faults. Such

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/testing/simnode"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // singleFault is a fault of a storageRun.

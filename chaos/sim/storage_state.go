@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 )
 
 const swarmTopicCount = 10

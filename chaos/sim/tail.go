@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/node"
-	"kleeblatt/internal/router/tail"
+	"kleeblatt/internal/session/tail"
 )
 
 const (

@@ -2,7 +2,7 @@ package sim
 
 import "time"
 
-// topicLifetimeAfterMaxAge is how long internal/store/pertopic/doc.go lets a node hold a topic
+// topicLifetimeAfterMaxAge is how long internal/cluster/pertopic/doc.go lets a node hold a topic
 // whose events have all expired, plus a margin for the steps of the periodic checks.
 const topicLifetimeAfterMaxAge = 12*time.Minute + 5*time.Second
 

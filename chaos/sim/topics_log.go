@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // This file holds the operation log of a historyLoad: what the clients published, had acknowledged,

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/metaapi"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/ops/metaapi"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 )
 
@@ -25,7 +25,7 @@ const (
 // stores. It covers the readiness request, stored testaments and the list of histories.
 type unreadableScene struct {
 	*World
-	disks [3]eventstore.MemoryStorage
+	disks [3]durable.MemoryStorage
 	rooms []string
 }
 
@@ -73,7 +73,7 @@ func (s *unreadableScene) play() {
 
 	unreadable := s.sites[:1+s.random.IntN(2)]
 	for _, host := range unreadable {
-		s.disks[host.index].Err = eventstore.ErrStorageUnreadable
+		s.disks[host.index].Err = durable.ErrStorageUnreadable
 		host.start()
 	}
 	s.advanceRandomTime(0, time.Minute)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 )
 

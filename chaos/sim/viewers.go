@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // With slow-viewers, a backend publishes to a viewer whose line is slower than the feed. Each scene

@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"kleeblatt/cmd/kleeblatt-chaos/internal/capacity"
+	"kleeblatt/chaos/bench/capacity"
 	"kleeblatt/internal/testing/testbed"
 )
 

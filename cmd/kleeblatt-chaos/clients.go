@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
-	"kleeblatt/cmd/kleeblatt-chaos/internal/goadapter"
+	"kleeblatt/chaos/clients/clientsuite"
+	"kleeblatt/chaos/clients/goadapter"
 )
 
 const clientsUsage = `usage: kleeblatt-chaos clients --adapter NAME=COMMAND [--FLAG VALUE]…

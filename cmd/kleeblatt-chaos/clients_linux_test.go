@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
+	"kleeblatt/chaos/clients/clientsuite"
 )
 
 // TestMain lets the test binary act as the Go adapter.

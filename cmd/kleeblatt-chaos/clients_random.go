@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
+	"kleeblatt/chaos/clients/clientsuite"
 )
 
 // maxProblemsShown limits the output for one run, because one bug often affects many events.

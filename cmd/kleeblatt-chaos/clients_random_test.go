@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
+	"kleeblatt/chaos/clients/clientsuite"
 )
 
 func TestRandomRunsRejectTheFlagsOfScenarios(t *testing.T) {

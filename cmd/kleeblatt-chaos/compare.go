@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/compare"
+	"kleeblatt/chaos/bench/compare"
 )
 
 const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/chaos/continuity"
-	"kleeblatt/chaos/netlab"
-	"kleeblatt/chaos/systems"
+	"kleeblatt/chaos/faults/continuity"
+	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/internal/testing/systems"
 )
 
 const continueUsage = `usage: kleeblatt-chaos continue [--FLAG VALUE]…

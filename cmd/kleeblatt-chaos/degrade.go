@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kleeblatt/chaos/degrade"
+	"kleeblatt/internal/testing/degrade"
 	"kleeblatt/internal/testing/task"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"kleeblatt/chaos/durability"
+	"kleeblatt/chaos/faults/durability"
 	"kleeblatt/internal/testing/testbed"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/faults/netlab"
 )
 
 const exitStatusUsage = 2

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/faults/netlab"
 	"kleeblatt/cmd/kleeblatt-chaos/internal/histories"
 	"kleeblatt/internal/testing/testbed"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"kleeblatt/chaos/null"
+	"kleeblatt/chaos/bench/null"
 )
 
 const nullUsage = `usage: kleeblatt-chaos null [--listen URL]

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/faults/netlab"
 )
 
 const partitionUsage = `usage: kleeblatt-chaos partition [--FLAG VALUE]…

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kleeblatt/chaos/scenario"
+	"kleeblatt/chaos/eval/scenario"
 )
 
 // printPlan prints each scenario's planned runs, their duration, and how many of them already have

@@ -8,7 +8,7 @@ import (
 	"os"
 	"regexp"
 
-	"kleeblatt/chaos/price"
+	"kleeblatt/chaos/bench/price"
 )
 
 const priceUsage = `usage: kleeblatt-chaos price [--flows REGEXP] [--profiles DIR] [--against FILE | --write FILE]

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"kleeblatt/chaos/report"
+	"kleeblatt/chaos/eval/report"
 )
 
 const reportUsage = `usage: kleeblatt-chaos report [--FLAG VALUE]… DIR

@@ -16,10 +16,10 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
-	"kleeblatt/chaos/raw"
-	"kleeblatt/chaos/scenario"
-	"kleeblatt/chaos/systems"
+	"kleeblatt/chaos/eval/scenario"
+	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/lab/raw"
+	"kleeblatt/internal/testing/systems"
 )
 
 const runUsage = `usage: kleeblatt-chaos run --scenario ID --system NAME [--nodes N] [--seed S] [--duration D] --out DIR [--FLAG VALUE]…

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/cmd/kleeblatt-chaos/internal/streambench"
+	"kleeblatt/chaos/bench/streambench"
 )
 
 const streamsUsage = `usage: kleeblatt-chaos streams throughput|many|backlog|line [--FLAG VALUE]…

@@ -19,7 +19,6 @@ import (
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/store/boltstore"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 var backupCommand = &command{
@@ -234,7 +233,7 @@ func runRestore(ctx context.Context, args []string, io stdio) error {
 
 	records := append(file.Records, file.UnlinkedRecords...)
 	count := durable.CountDataRecords(records)
-	switch damaged := errors.Is(err, eventstore.ErrStorageDamaged); {
+	switch damaged := errors.Is(err, durable.ErrStorageDamaged); {
 	case damaged && durable.IsEmptyBackup(records):
 		return fmt.Errorf("%s is not a usable backup: %w, and no intact record is left", source, err)
 	case damaged && !*salvage:

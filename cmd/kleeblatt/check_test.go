@@ -96,7 +96,7 @@ func TestCheckShows(t *testing.T) {
 // TestCheckPlugins checks that each plugin is either described, or rejected with its line and the
 // reason.
 func TestCheckPlugins(t *testing.T) {
-	const plugin = "plugins:\n  - file: ../../internal/router/plugin/examples/rules/rules.wasm\n    settings: "
+	const plugin = "plugins:\n  - file: ../../internal/node/plugin/examples/rules/rules.wasm\n    settings: "
 	if status, _, stderr := ask(t.Context(),
 		"check", testutil.TempFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK ||
 		!strings.HasPrefix(stderr, "plugin rules: ABI 1, ") || !strings.Contains(stderr, "kb_message") {

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/internal/router/plugin"
+	"kleeblatt/internal/node/plugin"
 )
 
 var pluginCommand = &command{

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/testing/testutil"
 )
 
-const rulesExample = "../../internal/router/plugin/examples/rules/"
+const rulesExample = "../../internal/node/plugin/examples/rules/"
 
 func TestPluginRunsTestFiles(t *testing.T) {
 	status, out, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", rulesExample+"story.yaml")

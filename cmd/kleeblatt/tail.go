@@ -19,7 +19,7 @@ import (
 
 	"kleeblatt/internal/base/printable"
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/tail"
+	"kleeblatt/internal/session/tail"
 )
 
 const (

@@ -53,6 +53,6 @@
 // # Implementation
 //
 // The program that calls [Start] owns the [Node], whose methods are safe for concurrent use. This
-// package wraps internal/node, the router, and internal/node/config. It uses internal/router/hook
+// package wraps internal/node, the router, and internal/node/config. It uses internal/session/hook
 // and internal/wamp/codec for hooks, and internal/ops/admin for metrics.
 package node

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"kleeblatt/internal/base/contain"
-	"kleeblatt/internal/router/hook"
+	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/router/hook"
+	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/wamp"
 )
 

@@ -8,7 +8,7 @@
 //
 // It drives the pure state machines and connects their effects:
 //
-//	edits.go           internal/router/tables: proposals of the workers, claims, entries of peers
+//	edits.go           internal/cluster/tables: proposals of the workers, claims, entries of peers
 //	replication.go     gossip and barriers
 //	replicator.go      the Replicator that replaces gossip in experiments
 //	tablebudget.go     the charges of all nodes' entries against limits.tables_total
@@ -55,7 +55,7 @@
 // never learns which, so the sender matches each such event of a realm like Crossbar against the
 // peer's subscriptions. Once the peer is reachable, the sender reports their ids, at most once a
 // second and until the peer responds. The peer's workers then close the subscribers
-// (internal/router/worker/subscribe_lost.go). No report crosses a partition, so both sides keep
+// (internal/worker/subscribe_lost.go). No report crosses a partition, so both sides keep
 // serving. A report names the incarnation that the events were for, and a restarted node ignores
 // it.
 //

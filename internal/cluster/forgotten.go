@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 )
 
 // addressBook is the part of the SWIM adapter that remembers the addresses of absent nodes. An

@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"kleeblatt/broker"
+	"kleeblatt/broker/eventstore"
 	"kleeblatt/gossip"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/route/wire"
 )
 
 // The frames of a detached lane bypass Forward and Receive. Lanes are therefore detached only while
@@ -32,13 +32,13 @@ func (h linkHandler) Attached(sending bool) {
 type Dispatcher struct {
 	Realms       *route.Realms
 	WorkerCount  int
-	matchScratch []*broker.Entry
+	matchScratch []*topics.Entry
 }
 
 // Dispatch returns the frame to deliver and the workers that it is for. The second argument is true
 // if the frame depends on a version of the peer's tables that this node has not applied yet. The
 // caller must also pass a testament to Cluster.TestamentPublished.
-func (d *Dispatcher) Dispatch(frame []byte, aheadOfTables bool) (deliver []byte, to broker.WorkerSet, err error) {
+func (d *Dispatcher) Dispatch(frame []byte, aheadOfTables bool) (deliver []byte, to topics.WorkerSet, err error) {
 	if !wire.IsEventStoreMessage(frame) {
 		to, err = d.Realms.WorkersWith(&d.matchScratch, frame, d.WorkerCount)
 		return frame, to, err

@@ -1,8 +1,8 @@
 package cluster
 
 import (
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/store/pertopic"
+	"kleeblatt/internal/cluster/pertopic"
+	"kleeblatt/internal/route/wire"
 )
 
 // TopicHistoryCopies yields this node's copies of the per-topic histories, for the simulator. The

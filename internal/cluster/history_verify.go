@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
 )
 
 // This file implements safety.Store for the histories without per_topic.

@@ -1,6 +1,6 @@
 package cluster
 
-import "kleeblatt/internal/store/eventstore"
+import "kleeblatt/broker/eventstore"
 
 // KeptTopicsToSave returns the kept subscriptions that the node's next run has to know. It returns
 // nil if there are none, or if that run can learn them from a peer.

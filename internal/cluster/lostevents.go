@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/mesh"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport/link"
 )
 
@@ -30,7 +30,7 @@ type lostEvents struct {
 	lossRecord
 	isReporting  bool
 	nextReportAt int64
-	matchScratch []*broker.Entry
+	matchScratch []*topics.Entry
 }
 
 // lossRecord lists the subscriptions of a peer that have missed events.

@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 const (

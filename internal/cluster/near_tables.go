@@ -1,10 +1,10 @@
 package cluster
 
 import (
-	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/worker"
 )
 
 // SUBSCRIBED, REGISTERED and UNREGISTERED wait for the acknowledgements that gossip sends anyway. A
@@ -48,7 +48,7 @@ func (n *nearPeers) confirmTables() {
 	}
 }
 
-func (n *nearPeers) peersLacking(version uint64, among broker.NodeSet) (slots broker.NodeSet) {
+func (n *nearPeers) peersLacking(version uint64, among topics.NodeSet) (slots topics.NodeSet) {
 	for slot := range among.Each {
 		if m := n.peers.slots[slot]; m != nil && !n.hasAcked(m, version) {
 			slots.Add(slot)

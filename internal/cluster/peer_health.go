@@ -8,7 +8,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 
 	"github.com/tinylib/msgp/msgp"
 )

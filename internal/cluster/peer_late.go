@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"kleeblatt/internal/cluster/mesh"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 // Lateness implements mesh.LatenessHandler. A late peer stays routed and keeps its sessions.

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/store/revocation"
+	"kleeblatt/internal/cluster/tables"
 )
 
 const (

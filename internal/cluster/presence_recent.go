@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route/wire"
 )
 
 // recentUsersFetch is the state of a new node's request for the users that left shortly before it

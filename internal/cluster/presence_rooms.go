@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/worker"
 )
 
 // Rooms returns the presence members of all topics, for queries.
@@ -25,7 +25,7 @@ func (c *Cluster) flushRooms(now int64) {
 	if !machine.IsDue(c.roomsWakeAt(), now) {
 		return
 	}
-	effects := c.presenceRooms.Flush(now, func(to broker.WorkerSet, update *route.PresenceUpdate) {
+	effects := c.presenceRooms.Flush(now, func(to topics.WorkerSet, update *route.PresenceUpdate) {
 		for i := range to.Each {
 			c.workers.Send(i, worker.Input{Kind: worker.InPresenceUpdate, Presence: update})
 		}

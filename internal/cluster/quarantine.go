@@ -6,10 +6,10 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/mesh"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
-	"kleeblatt/internal/store/revocation/replica"
-	"kleeblatt/internal/store/roll"
+	"kleeblatt/internal/cluster/revocations"
+	"kleeblatt/internal/cluster/roll"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport/link"
 )
 
@@ -33,7 +33,7 @@ type quarantine struct {
 	peers            *peerTable
 	roll             *roll.Roll
 	readiness        *readinessState
-	revocations      *replica.Replica
+	revocations      *revocations.Replica
 	revocationSweeps *revocationSweeps
 
 	stage               quarantineStage

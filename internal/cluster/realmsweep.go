@@ -3,9 +3,9 @@ package cluster
 import (
 	"time"
 
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/worker"
 )
 
 const (

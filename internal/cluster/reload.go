@@ -1,6 +1,6 @@
 package cluster
 
-import "kleeblatt/internal/router/route"
+import "kleeblatt/internal/route"
 
 // ReloadRealms calls route.Realms.Reload, starts and stops histories, and releases the retained
 // events of removed realms.

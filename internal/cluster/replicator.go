@@ -4,8 +4,8 @@ import (
 	"log/slog"
 	"time"
 
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
 )
 
 // Replicator replaces gossip as the protocol that spreads subscriptions and registrations. The

@@ -8,9 +8,9 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/transport/link"
 )
 

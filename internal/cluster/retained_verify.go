@@ -5,9 +5,9 @@ import (
 
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
 )
 
 // This file implements safety.Store for the retained events, their tombstones and the testaments.

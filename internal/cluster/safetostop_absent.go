@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/store/roll"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/roll"
+	"kleeblatt/internal/cluster/safety"
 )
 
 // absenceObstacles describes the absent nodes. Waiting may always help, because a node may be about

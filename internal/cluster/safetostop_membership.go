@@ -1,6 +1,6 @@
 package cluster
 
-import "kleeblatt/internal/store/safety"
+import "kleeblatt/internal/cluster/safety"
 
 // inspectMembership reports why the cluster does not consist of exactly the serving nodes of a
 // view.

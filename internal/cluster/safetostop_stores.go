@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/store/roll"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/roll"
+	"kleeblatt/internal/cluster/safety"
 )
 
 // stopChecker runs the steps of package safety on all nodes, and verifies this node's stores and

@@ -7,7 +7,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/cluster/revocations"
 )
 
 // The roll knows only the nodes that this one or its peers have met. Another node may serve
@@ -149,9 +149,9 @@ func (l *seedList) unconfirmed() (addrs []string) {
 
 // withUnconfirmed returns a function that adds the addresses which are unconfirmed now to a result,
 // and then calls done. A node that joins in between has not received the request.
-func (l *seedList) withUnconfirmed(done func(replica.Result)) func(replica.Result) {
+func (l *seedList) withUnconfirmed(done func(revocations.Result)) func(revocations.Result) {
 	addrs := l.unconfirmed()
-	return func(r replica.Result) {
+	return func(r revocations.Result) {
 		r.Unconfirmed = append(r.Unconfirmed, addrs...)
 		slices.Sort(r.Unconfirmed)
 		done(r)

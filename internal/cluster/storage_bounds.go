@@ -1,8 +1,8 @@
 package cluster
 
 import (
+	"kleeblatt/internal/cluster/pertopic"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/pertopic"
 	"kleeblatt/internal/wamp"
 )
 

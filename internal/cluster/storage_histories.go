@@ -3,11 +3,11 @@ package cluster
 import (
 	"slices"
 
-	"kleeblatt/broker"
+	"kleeblatt/broker/history"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/history"
 	"kleeblatt/internal/wamp"
 )
 
@@ -24,7 +24,7 @@ type storedHistories struct {
 
 type storedHistory struct {
 	firstEventNumber uint64 // the number under which events[0] is stored
-	events           []*broker.HistoryEvent
+	events           []*topics.HistoryEvent
 }
 
 func (h *storedHistories) historyAt(i int) *storedHistory {
@@ -38,10 +38,10 @@ func (h *realmHistory) eventStorageKey(number uint64) string {
 	return durable.Key(durable.KindHistory, h.realm, string(h.encodedName())+durable.EncodeUint64(number))
 }
 
-func (h *realmHistory) eventStorageRecord(number uint64, e *broker.HistoryEvent) durable.Record {
+func (h *realmHistory) eventStorageRecord(number uint64, e *topics.HistoryEvent) durable.Record {
 	return durable.Record{
 		Key:   h.eventStorageKey(number),
-		Value: string(history.AppendEvents(nil, []*broker.HistoryEvent{e})),
+		Value: string(history.AppendEvents(nil, []*topics.HistoryEvent{e})),
 	}
 }
 

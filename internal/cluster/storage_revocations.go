@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/revocation"
 )
 
 // This file stores the horizon of the revocations, and lets a revocation wait for its commit.

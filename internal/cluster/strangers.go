@@ -1,9 +1,9 @@
 package cluster
 
 import (
+	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/cluster/strangers"
-	"kleeblatt/internal/router/worker"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/worker"
 )
 
 // StrangerGuard returns the state that protects the node's sessions from other relays of their

@@ -6,11 +6,11 @@ import (
 
 	"kleeblatt/internal/base/errno"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/metaapi"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/ops/metaapi"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 

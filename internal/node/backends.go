@@ -6,9 +6,9 @@ import (
 	"log/slog"
 
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/web/backend"
+	"kleeblatt/internal/worker"
 )
 
 // httpBackends connects the workers to the URLs in the setting http_procedures.

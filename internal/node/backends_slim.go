@@ -7,8 +7,8 @@ import (
 	"log/slog"
 
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/worker"
 )
 
 // httpBackends is empty in a slim build, which rejects configurations with http_procedures.

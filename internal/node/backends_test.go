@@ -18,7 +18,7 @@ import (
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/metaapi"
+	"kleeblatt/internal/ops/metaapi"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

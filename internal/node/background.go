@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 const (

@@ -3,8 +3,8 @@ package node_test
 import (
 	"testing"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kleeblatt/broker"
+	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -24,7 +24,7 @@ func TestBarrier(t *testing.T) {
 			t.Fatalf("%d of %d nodes have the change", got[0], got[1])
 		}
 		for _, n := range nodes[1:] {
-			if n.realms.Get("realm1").Cell.Load().Broker.Get(broker.Key{Match: wamp.Exact, Topic: topic}) == nil {
+			if n.realms.Get("realm1").Cell.Load().Broker.Get(topics.Key{Match: wamp.Exact, Topic: topic}) == nil {
 				t.Fatalf("%s does not route %s", n.name, topic)
 			}
 		}

@@ -3,7 +3,7 @@ package node
 import (
 	"sync"
 
-	"kleeblatt/broker"
+	"kleeblatt/internal/route/topics"
 )
 
 // Loops exchange frames in batches, each of which holds many frames back to back in one buffer.
@@ -22,7 +22,7 @@ type frameAddr struct {
 	// IsTestamentCopy is set on a copy of a published testament that is meant for the session
 	// directory. The copy travels in the batch for worker 0, but goes to the cluster loop.
 	IsTestamentCopy bool
-	To              broker.NodeSet // the destination nodes of an outgoing frame
+	To              topics.NodeSet // the destination nodes of an outgoing frame
 	Lane            uint64         // the link lane of an outgoing frame
 }
 

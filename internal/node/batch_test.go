@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"kleeblatt/broker"
+	"kleeblatt/internal/route/topics"
 )
 
 func TestBatchKeepsFramesInOrderWithTheirAddresses(t *testing.T) {
@@ -13,11 +13,11 @@ func TestBatchKeepsFramesInOrderWithTheirAddresses(t *testing.T) {
 	b := pool.Get()
 	want := [][]byte{[]byte("one"), {}, bytes.Repeat([]byte("x"), 70_000)}
 	for i, f := range want {
-		b.Append(frameAddr{FromSlot: uint8(i), To: broker.NodeSet{2, uint64(i)}, Lane: uint64(i) << 40}, f)
+		b.Append(frameAddr{FromSlot: uint8(i), To: topics.NodeSet{2, uint64(i)}, Lane: uint64(i) << 40}, f)
 	}
 	i := 0
 	b.ForEach(func(a *frameAddr, f []byte) {
-		if a.FromSlot != uint8(i) || a.To != (broker.NodeSet{2, uint64(i)}) || a.Lane != uint64(i)<<40 ||
+		if a.FromSlot != uint8(i) || a.To != (topics.NodeSet{2, uint64(i)}) || a.Lane != uint64(i)<<40 ||
 			!bytes.Equal(f, want[i]) {
 			t.Fatalf("frame %d: %v, %d bytes", i, a, len(f))
 		}

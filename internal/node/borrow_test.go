@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"kleeblatt/internal/router/hook"
+	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"

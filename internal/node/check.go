@@ -2,7 +2,7 @@ package node
 
 import (
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // Check validates a configuration as far as possible without opening a port or the data directory.

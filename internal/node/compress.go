@@ -2,7 +2,7 @@ package node
 
 import (
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/transport"
 )
 

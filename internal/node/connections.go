@@ -2,7 +2,7 @@ package node
 
 import (
 	"kleeblatt/internal/base/reserve"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 // failoverSpreadPerClient lets a thousand clients per second move off a mounted node.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 // Nobody is served between the moment at which the only node closes its port and the start of its

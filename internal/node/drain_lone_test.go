@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/worker"
 )
 
 // startDrain begins to shut n down. The channel is closed when the node has stopped.

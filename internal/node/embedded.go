@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/revocation"
+	"kleeblatt/internal/auth/revocation"
+	"kleeblatt/internal/route"
 	"kleeblatt/transport"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
+	"kleeblatt/internal/worker"
 
 	"go.uber.org/goleak"
 )

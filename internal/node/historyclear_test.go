@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/router/metaapi"
+	"kleeblatt/internal/ops/metaapi"
 )
 
 const historyClearConfig = `

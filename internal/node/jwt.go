@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/auth/issuers"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/node/issuers"
 	"kleeblatt/internal/ops/alarm"
 )
 

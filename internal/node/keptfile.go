@@ -3,8 +3,8 @@ package node
 import (
 	"time"
 
+	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/store/eventstore"
 )
 
 const (

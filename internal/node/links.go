@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/transport"
 )
 

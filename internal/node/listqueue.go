@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"kleeblatt/internal/base/reserve"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // listEncodingJob is a meta API response with a long list that waits to be encoded in the

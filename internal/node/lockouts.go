@@ -1,9 +1,9 @@
 package node
 
 import (
+	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/telemetry"
-	"kleeblatt/internal/router/tables"
 )
 
 // watchLoginsOf sets the users whose failing logins raise an alarm.

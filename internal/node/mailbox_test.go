@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/node"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/worker"
 )
 
 // A worker has to handle a peer's last responses before it learns that the peer is lost.

@@ -2,9 +2,9 @@ package node
 
 import (
 	"kleeblatt/internal/base/reserve"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

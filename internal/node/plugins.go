@@ -9,11 +9,11 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/node/plugin"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
-	"kleeblatt/internal/router/hook"
-	"kleeblatt/internal/router/plugin"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/session/hook"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

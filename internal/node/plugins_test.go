@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kleeblatt/internal/node/plugin"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/hook"
-	"kleeblatt/internal/router/plugin"
+	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	wampclient "kleeblatt/internal/client"
-	"kleeblatt/internal/router/tables"
+	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/wamp"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/broker"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
 )
 
@@ -58,7 +58,7 @@ func TestHistoryFollowsTheLatestToken(t *testing.T) {
 	zoe := joinAs(t, n, "zoe", roomToken("red"))
 	var id uint64
 	eventually(t, "the history has a subscription", func() bool {
-		if e := n.realms.Get("realm1").Cell.Load().Broker.Get(broker.Key{Topic: "room.red"}); e != nil {
+		if e := n.realms.Get("realm1").Cell.Load().Broker.Get(topics.Key{Topic: "room.red"}); e != nil {
 			id = e.ID
 		}
 		return id != 0

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kleeblatt/internal/router/metaapi"
+	"kleeblatt/internal/ops/metaapi"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport"

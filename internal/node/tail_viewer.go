@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"kleeblatt/broker"
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/tail"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/session/tail"
 	"kleeblatt/transport"
 )
 
@@ -30,7 +30,7 @@ func (n *Node) watchTail(ctx context.Context, f tail.Filter, send func([]admin.T
 		at int64
 		tail.Response
 	}
-	arrivals := make(chan arrival, 2*broker.MaxNodes)
+	arrivals := make(chan arrival, 2*topics.MaxNodes)
 	poller := NewTailPoller(Core{n}, tail.Request{Viewer: rand.Uint64(), Filter: f}, func(r tail.Response) {
 		select {
 		case arrivals <- arrival{transport.Nanotime(), r}:

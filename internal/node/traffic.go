@@ -5,8 +5,8 @@ import (
 
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
-	"kleeblatt/internal/router/traffic"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/session/traffic"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/web/longpoll"
 )
 

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/worker"
 )
 
 func TestDrainWaitsForTheLastPoll(t *testing.T) {

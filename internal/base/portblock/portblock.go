@@ -10,7 +10,7 @@ import (
 const (
 	// The ephemeral range starts at 32768 on Linux, and at 49152 on other systems.
 	firstPort     = 12000
-	lastPort      = 20999 // the package chaos/systems uses the ports above this one
+	lastPort      = 20999 // the package internal/testing/systems uses the ports above this one
 	portsPerBlock = 100   // the number of ports in a block; listening on a block's first port locks it
 )
 

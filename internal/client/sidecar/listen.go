@@ -10,8 +10,8 @@ import (
 	"runtime"
 	"strings"
 
-	"kleeblatt/internal/web/cors"
 	"kleeblatt/transport"
+	"kleeblatt/transport/cors"
 )
 
 // Check returns an error if the sidecar would be open to other machines, or would lend its

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/cluster/revocations"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 func TestNewNodeConfirmsNoRecheckForAStalledOne(t *testing.T) {
@@ -23,8 +23,10 @@ func TestNewNodeConfirmsNoRecheckForAStalledOne(t *testing.T) {
 	w.SetMember(joined, a, true)
 	for _, want := range [][]string{{"stalled"}, nil} {
 		w.Advance(time.Second)
-		var result replica.Result
-		joined.Later(0, func() { joined.Cluster().RecheckUser("realm1", "bob", func(r replica.Result) { result = r }) })
+		var result revocations.Result
+		joined.Later(0, func() {
+			joined.Cluster().RecheckUser("realm1", "bob", func(r revocations.Result) { result = r })
+		})
 		w.Run()
 		if result.Confirmed != 2 || !slices.Equal(result.Unconfirmed, want) {
 			t.Errorf("got %+v, want %q unconfirmed", result, want)

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
 )
 
 func TestBackupIsRestoredUnderTheShorterLifetimes(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 
 	"pgregory.net/rapid"

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode"
 
 	"github.com/tinylib/msgp/msgp"
 )

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

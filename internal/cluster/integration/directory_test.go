@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/cluster/pertopic"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/store/pertopic"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // watch advances the clock by d and evaluates the alarms of all nodes every second. It returns the

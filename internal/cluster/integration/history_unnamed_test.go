@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // newUnnamedWorld returns a cluster whose nodes have a data directory but no configured name, like

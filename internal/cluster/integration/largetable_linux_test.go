@@ -8,7 +8,7 @@ import (
 	"time"
 	"unsafe"
 
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 func threadTime() time.Duration {

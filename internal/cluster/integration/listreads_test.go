@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/transport"
 )
 

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // gathered is the outcome of a request to all peers.

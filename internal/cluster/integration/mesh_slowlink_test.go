@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/alarm"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport"
 	"kleeblatt/transport/link"

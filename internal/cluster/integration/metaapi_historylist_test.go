@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/metaapi"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/ops/metaapi"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport"
 )

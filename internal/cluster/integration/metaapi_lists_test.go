@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/router/metaapi"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/ops/metaapi"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

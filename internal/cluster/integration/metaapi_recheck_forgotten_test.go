@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )

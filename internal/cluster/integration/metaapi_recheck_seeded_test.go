@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/store/revocation"
+	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/wamp"
 )
 

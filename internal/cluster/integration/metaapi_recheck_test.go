@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 )
 

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

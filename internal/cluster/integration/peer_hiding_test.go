@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/broker"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"
@@ -30,7 +30,7 @@ func routes(a *simtest.Node) (n int) {
 
 func routesTopic(a *simtest.Node, topic string) bool {
 	p := a.Member("b")
-	e := a.Realm("realm1").Broker.Get(broker.Key{Topic: topic})
+	e := a.Realm("realm1").Broker.Get(topics.Key{Topic: topic})
 	return e != nil && e.Nodes.Has(p.Slot())
 }
 
@@ -39,7 +39,7 @@ func routesTopic(a *simtest.Node, topic string) bool {
 // forgotten, nothing of it is left.
 func TestLargeTableSurvivesOutage(t *testing.T) {
 	t.Parallel()
-	const topics = 3 * cluster.MaxSweep
+	const uris = 3 * cluster.MaxSweep
 	w := simtest.NewWorld(t, 1, "a", "b")
 	a := w.Nodes[0]
 	b := w.Nodes[1]
@@ -47,26 +47,26 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 	subscribe := func(i int) {
 		s.Send(codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1), fmt.Sprint("t.", i), wamp.Exact))
 	}
-	for i := range topics {
+	for i := range uris {
 		subscribe(i)
 	}
 	w.Advance(time.Second)
-	if n := routes(a); n != topics {
+	if n := routes(a); n != uris {
 		t.Fatalf("%d topics are routed", n)
 	}
 	p := a.Member("b")
-	first := b.Realm("realm1").Broker.Get(broker.Key{Topic: "t.0"}).ID
+	first := b.Realm("realm1").Broker.Get(topics.Key{Topic: "t.0"}).ID
 
 	w.Isolated["b"] = true
 	w.Advance(simtest.IdleDetection)
 	w.SetMember(a, b, false)
 	w.Advance(time.Second)
-	if n := routes(a); n != topics || !p.Lingers() || p.State() != gossip.Hidden ||
+	if n := routes(a); n != uris || !p.Lingers() || p.State() != gossip.Hidden ||
 		p.Machine().State() != link.Suspect {
 		t.Fatalf("%d topics are routed to b, which is %v, lingers %v", n, p.State(), p.Lingers())
 	}
-	s.Send(codec.AppendUnsubscribe(nil, simtest.Serializer, topics+1, first))
-	subscribe(topics)
+	s.Send(codec.AppendUnsubscribe(nil, simtest.Serializer, uris+1, first))
+	subscribe(uris)
 	w.Isolated["b"] = false
 	w.SetMember(a, b, true)
 	for range 10_000 {
@@ -74,14 +74,14 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 			break
 		}
 		w.Advance(time.Millisecond)
-		if n := routes(a); n < topics-1 {
-			t.Fatalf("%d of %d topics are routed on the way back", n, topics)
+		if n := routes(a); n < uris-1 {
+			t.Fatalf("%d of %d topics are routed on the way back", n, uris)
 		}
 	}
 	w.Advance(time.Second)
-	if n := routes(a); n != topics || routesTopic(a, "t.0") || !routesTopic(a, fmt.Sprint("t.", topics)) {
+	if n := routes(a); n != uris || routesTopic(a, "t.0") || !routesTopic(a, fmt.Sprint("t.", uris)) {
 		t.Fatalf("%d of %d topics are routed; t.0 %v, the new one %v",
-			n, topics, routesTopic(a, "t.0"), routesTopic(a, fmt.Sprint("t.", topics)))
+			n, uris, routesTopic(a, "t.0"), routesTopic(a, fmt.Sprint("t.", uris)))
 	}
 	if p.Kept() != 0 {
 		t.Errorf("%d kept", p.Kept())
@@ -99,8 +99,8 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 		w.Refusing["b"] = false
 		w.SetMember(a, b, true)
 		w.Advance(5 * time.Second)
-		if n := routes(a); n != topics {
-			t.Fatalf("%d of %d topics are routed", n, topics)
+		if n := routes(a); n != uris {
+			t.Fatalf("%d of %d topics are routed", n, uris)
 		}
 	}
 	w.Isolated["b"] = true
@@ -123,7 +123,7 @@ func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	const topics = 4 * cluster.MaxSweep
+	const uris = 4 * cluster.MaxSweep
 	w := simtest.NewWorld(t, 1, "a", "b")
 	a := w.Nodes[0]
 	b := w.Nodes[1]
@@ -131,7 +131,7 @@ func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
 	w.Refusing["b"] = true
 	w.Advance(31 * time.Second)
 	s := w.Join(b, 0)
-	for i := range topics {
+	for i := range uris {
 		s.Send(codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1), fmt.Sprint("t.", i), wamp.Exact))
 	}
 	w.Isolated["b"] = false
@@ -162,7 +162,7 @@ func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
 		t.Fatalf("%s: %d of %d", what, before, want)
 	}
 	w.SetMember(a, b, true)
-	turns("showing", topics)
+	turns("showing", uris)
 	w.Advance(time.Second)
 	w.Isolated["b"] = true
 	w.Advance(simtest.IdleDetection)

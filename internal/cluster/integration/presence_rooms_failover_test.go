@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/worker"
-	"kleeblatt/internal/store/revocation"
-	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/auth/revocation"
+	"kleeblatt/internal/cluster/revocations"
+	"kleeblatt/internal/worker"
 )
 
 // A node that has just started does not know the client's earlier membership.
@@ -127,7 +127,7 @@ func TestBanEndsPresenceAtOnce(t *testing.T) {
 			a := w.Nodes[0]
 			a.Later(0, func() {
 				if err := a.Cluster().Revoke(revocation.Key{Realm: "realm1", Kind: revocation.User, ID: "bob"},
-					func(replica.Result) {}); err != nil {
+					func(revocations.Result) {}); err != nil {
 					t.Error(err)
 				}
 			})

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // openUserSession reports a session of an authenticated user to the cluster loop, as a worker does.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 func expectOpen(w *simtest.TenantWorld, want int) {

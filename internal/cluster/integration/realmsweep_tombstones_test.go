@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // holdMeeting retains an event in a new realm, clears it, and returns the limit that prevented the

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 var (

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/broker"
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/crdt"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -94,22 +94,22 @@ func TestP5_I2_PartitionHealsDespiteClockSkew(t *testing.T) {
 		w := simtest.NewWorld(t, 1, "a", "b", "c")
 		w.Skew = map[string]time.Duration{"a": skew, "b": -skew}
 		clients := map[*simtest.Node]*simtest.Client{}
-		topics := map[*simtest.Node]map[string]uint64{}
+		uris := map[*simtest.Node]map[string]uint64{}
 		for _, n := range w.Nodes {
 			clients[n] = w.Join(n, 0)
-			topics[n] = map[string]uint64{}
+			uris[n] = map[string]uint64{}
 		}
 		request := map[*simtest.Node]uint64{}
 		toggle := func(n *simtest.Node, topic string) {
 			c := clients[n]
 			request[n]++
-			if id := topics[n][topic]; id != 0 {
-				delete(topics[n], topic)
+			if id := uris[n][topic]; id != 0 {
+				delete(uris[n], topic)
 				c.Send(codec.AppendUnsubscribe(nil, simtest.Serializer, request[n], id))
 				return
 			}
 			c.Send(codec.AppendSubscribe(nil, simtest.Serializer, request[n], topic, wamp.Exact))
-			topics[n][topic] = n.Realm("realm1").Broker.Get(broker.Key{Topic: topic}).ID
+			uris[n][topic] = n.Realm("realm1").Broker.Get(topics.Key{Topic: topic}).ID
 		}
 		churn := func() {
 			for _, n := range w.Nodes {
@@ -130,9 +130,9 @@ func TestP5_I2_PartitionHealsDespiteClockSkew(t *testing.T) {
 				p := n.Member(o.Name())
 				for i := range 40 {
 					topic := fmt.Sprint("t.", i)
-					e := n.Realm("realm1").Broker.Get(broker.Key{Topic: topic})
+					e := n.Realm("realm1").Broker.Get(topics.Key{Topic: topic})
 					routed := e != nil && e.Nodes.Has(p.Slot())
-					if _, is := topics[o][topic]; is != routed {
+					if _, is := uris[o][topic]; is != routed {
 						t.Errorf("skew %v: %s is routed from %s to %s: %v, subscribed: %v",
 							skew, topic, n.Name(), o.Name(), routed, is)
 					}
@@ -179,7 +179,7 @@ func TestP10_SessionCyclesKeepTheHeapFlat(t *testing.T) {
 				topic++
 				uri := fmt.Sprint("t.reply.", topic)
 				c.Send(codec.AppendSubscribe(nil, simtest.Serializer, 2*k+1, uri, wamp.Exact))
-				id := b.Realm("realm1").Broker.Get(broker.Key{Topic: uri}).ID
+				id := b.Realm("realm1").Broker.Get(topics.Key{Topic: uri}).ID
 				c.Send(codec.AppendUnsubscribe(nil, simtest.Serializer, 2*k+2, id))
 			}
 			c.Loop.Handler.Closed(c.Conn, nil)

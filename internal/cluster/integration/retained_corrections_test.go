@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // configWorld has a backend on node a, which has retained "old" on config.1, and a device on node

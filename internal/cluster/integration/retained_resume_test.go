@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // resumingPage is a client with a kept subscription to the topic "switch", and corrections.

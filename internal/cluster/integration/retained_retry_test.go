@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // With a new version, a page that has begun with the second value would go back to the first.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport"
 )

@@ -9,14 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/cluster/revocations"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
-	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 )
 
@@ -134,7 +133,7 @@ func TestBanOutlastsItsLastCopy(t *testing.T) {
 }
 
 // damagedStorage has lost its revocations.
-type damagedStorage struct{ *eventstore.MemoryStorage }
+type damagedStorage struct{ *durable.MemoryStorage }
 
 func (s damagedStorage) Load(each func(durable.Record)) error {
 	err := s.MemoryStorage.Load(func(r durable.Record) {
@@ -142,7 +141,7 @@ func (s damagedStorage) Load(each func(durable.Record)) error {
 			each(r)
 		}
 	})
-	return errors.Join(err, eventstore.ErrStorageDamaged)
+	return errors.Join(err, durable.ErrStorageDamaged)
 }
 
 // The ban is made in a run that does not store it, between two runs that share an intact store.
@@ -409,9 +408,9 @@ func TestForgottenNodeIsReportedUntilAnOperatorForgetsIt(t *testing.T) {
 	w.expectResult(w.startRevoke("b"), `"unconfirmed":["c"],"forgotten":["c"]`)
 
 	// A recheck has to complete, because its caller repeats it until then.
-	var recheck replica.Result
+	var recheck revocations.Result
 	a := w.node("a")
-	a.Later(0, func() { a.Cluster().RecheckUser(banRealm, "joe", func(r replica.Result) { recheck = r }) })
+	a.Later(0, func() { a.Cluster().RecheckUser(banRealm, "joe", func(r revocations.Result) { recheck = r }) })
 	w.Run()
 	if len(recheck.Unconfirmed) != 0 || !slices.Equal(recheck.Forgotten, []string{"c"}) {
 		t.Errorf("a recheck returns %+v, want c only as forgotten", recheck)

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // checkStop runs one check of kleeblatt wait. It calls the functions while the check is running.

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/auth/revocation"
+	"kleeblatt/internal/cluster/revocations"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/store/revocation"
-	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 var (
@@ -59,8 +59,8 @@ func (w seedWorld) expectUnconfirmed(want ...string) {
 	got := map[string][]string{}
 	w.a.Later(0, func() {
 		c := w.a.Cluster()
-		c.RecheckUser("realm1", "bob", func(r replica.Result) { got["recheck"] = r.Unconfirmed })
-		c.Revoke(revocation.Key{Kind: revocation.Token, Realm: "realm1", ID: "1"}, func(r replica.Result) {
+		c.RecheckUser("realm1", "bob", func(r revocations.Result) { got["recheck"] = r.Unconfirmed })
+		c.Revoke(revocation.Key{Kind: revocation.Token, Realm: "realm1", ID: "1"}, func(r revocations.Result) {
 			got["revoke"] = r.Unconfirmed
 		})
 		c.StartRecheck("realm1", "bob", func(_, _ int, unconfirmed []string) { got["stored recheck"] = unconfirmed })

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // A stopping node uses the rest of drain_timeout to copy its kept events, and no more.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
 )
 
 func (w *durableWorld) readHistory(node, topic, keywords string) string {

@@ -5,16 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/testing/simnode"
 )
 
 // archivingDisk keeps what is set aside.
 type archivingDisk struct {
-	eventstore.MemoryStorage
+	durable.MemoryStorage
 	aside []durable.Record
 }
 

@@ -10,18 +10,17 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/revocations"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/store/boltstore"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
-	"kleeblatt/internal/store/revocation"
-	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport"
@@ -31,7 +30,7 @@ import (
 // each topic below room. has a history of three events. In realm1, so does the topic log.
 type durableWorld struct {
 	*simtest.TenantWorld
-	disks   map[string]*eventstore.MemoryStorage
+	disks   map[string]*durable.MemoryStorage
 	running map[string]int // the index in Nodes
 	alarms  map[string]*alarm.Tracker
 	stalled map[string][]func() // the jobs of the disks that have an entry
@@ -44,7 +43,7 @@ func newDurableWorld(t *testing.T, names ...string) *durableWorld {
 			World:   simtest.NewWorld(t, 2),
 			Clients: map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{},
 		},
-		disks: map[string]*eventstore.MemoryStorage{}, running: map[string]int{},
+		disks: map[string]*durable.MemoryStorage{}, running: map[string]int{},
 		alarms: map[string]*alarm.Tracker{}, stalled: map[string][]func(){},
 	}
 	w.Skew = map[string]time.Duration{}
@@ -79,7 +78,7 @@ func newDurableWorld(t *testing.T, names ...string) *durableWorld {
 func (w *durableWorld) boot(names ...string) {
 	for _, name := range names {
 		if w.disks[name] == nil {
-			w.disks[name] = new(eventstore.MemoryStorage)
+			w.disks[name] = new(durable.MemoryStorage)
 		}
 		if _, set := w.Skew[name]; !set {
 			w.Skew[name] = today
@@ -204,7 +203,7 @@ func (w *durableWorld) fill(node string) {
 	w.node(node).Later(0, func() {
 		c := w.node(node).Cluster()
 		c.ClearRetained("realm1", "t.2", 0)
-		c.Revoke(joe, func(replica.Result) {})
+		c.Revoke(joe, func(revocations.Result) {})
 	})
 	w.publish(node, "realm1", "", "log", "1", "2", "3", "4")
 	for i := range rooms {
@@ -488,9 +487,9 @@ func TestDiskStallDoesNotDelayTheNode(t *testing.T) {
 
 func TestNodeCatchesUpAfterDiskFaults(t *testing.T) {
 	t.Parallel()
-	for alarms, fault := range map[string]func(*eventstore.MemoryStorage){
-		"disk_behind": func(d *eventstore.MemoryStorage) { d.Err = syscall.ENOSPC },
-		"disk_behind store_set_aside": func(d *eventstore.MemoryStorage) {
+	for alarms, fault := range map[string]func(*durable.MemoryStorage){
+		"disk_behind": func(d *durable.MemoryStorage) { d.Err = syscall.ENOSPC },
+		"disk_behind store_set_aside": func(d *durable.MemoryStorage) {
 			d.SimulateDamage(func(durable.Record) bool { return true })
 		},
 	} {

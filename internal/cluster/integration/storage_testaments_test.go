@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/store/durable"
 )
 
 func TestUnreadableStoresWaitForAReadyPeer(t *testing.T) {
@@ -16,7 +16,7 @@ func TestUnreadableStoresWaitForAReadyPeer(t *testing.T) {
 	w.crash()
 
 	for _, name := range []string{"a", "b"} {
-		w.disks[name].Err = eventstore.ErrStorageUnreadable
+		w.disks[name].Err = durable.ErrStorageUnreadable
 		w.start(name)
 		w.Advance(30 * time.Second)
 	}
@@ -24,7 +24,7 @@ func TestUnreadableStoresWaitForAReadyPeer(t *testing.T) {
 		if w.node(name).Sample().Readiness.Ready {
 			t.Errorf("%s is ready although no node has read its store", name)
 		}
-		if _, err := w.node(name).Cluster().Backup(); !errors.Is(err, eventstore.ErrStorageUnreadable) {
+		if _, err := w.node(name).Cluster().Backup(); !errors.Is(err, durable.ErrStorageUnreadable) {
 			t.Errorf("the backup of %s returns %v, want the store's error", name, err)
 		}
 	}

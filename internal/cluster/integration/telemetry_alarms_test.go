@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // The alarm lasts until the peer's clock is corrected.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 // sharedProcedure has a callee on each of three nodes, and a caller on the first two.

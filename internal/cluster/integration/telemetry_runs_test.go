@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
+	"kleeblatt/internal/testing/simnode/simtest"
 )
 
 func TestReadsOfResumableCallsCountUnderThePublicProcedure(t *testing.T) {

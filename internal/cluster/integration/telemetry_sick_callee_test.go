@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/transport"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
-	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp/codec"
 )
 

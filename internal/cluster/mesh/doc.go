@@ -9,7 +9,7 @@
 //
 // Each Peer drives one link.Machine, which owns the frame format, retransmission and flow control.
 // A new kind of link frame belongs in transport/link, and its effect is handled in peer.go. A new
-// node-to-node request needs a kind in internal/router/wire/requestkinds.go, and a call of Handle
+// node-to-node request needs a kind in internal/route/wire/requestkinds.go, and a call of Handle
 // by the package that serves it.
 //
 // The data path is in data.go. A busy lane is detached: it gets a connection of its own, which a

@@ -1,6 +1,6 @@
 package mesh
 
-import "kleeblatt/internal/router/wire"
+import "kleeblatt/internal/route/wire"
 
 // EachRequest calls f with each of this node's requests in flight, oldest first. The simulator
 // checks them.

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/transport"
 	"kleeblatt/transport/link"
 )
@@ -73,7 +73,7 @@ type LaneHost struct {
 
 	lanesByConnSlot     []*lane                // all lanes with an open connection, indexed by the connection's slot
 	activeLanes         []*lane                // the incoming and outgoing lanes that the host is serving
-	outgoingLanesBySlot [broker.MaxNodes]*lane // the outgoing lanes, indexed by the peer's slot
+	outgoingLanesBySlot [topics.MaxNodes]*lane // the outgoing lanes, indexed by the peer's slot
 	outgoingLaneCount   int                    // the number of non-nil senders
 	lockedLanes         []*lane
 	effects             []link.Effect
@@ -196,7 +196,7 @@ func (h *LaneHost) HasOutgoingLanes() bool { return h.outgoingLaneCount > 0 }
 // Send queues a frame on the detached lanes to the given peers, and removes the peers that it has
 // served from the set. For the remaining peers, the caller passes the frame to the cluster loop.
 // The caller must call LaneHost.EndSendBatch after the last frame of a batch.
-func (h *LaneHost) Send(to *broker.NodeSet, frame []byte) {
+func (h *LaneHost) Send(to *topics.NodeSet, frame []byte) {
 	all := *to
 	for slot := range all.Each {
 		l := h.outgoingLanesBySlot[slot]

@@ -3,7 +3,7 @@ package mesh
 import (
 	"time"
 
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/transport/link"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"kleeblatt/broker"
+	"kleeblatt/internal/route/topics"
 )
 
 // Each node announces to its peers which nodes it reaches directly, so that they can choose a
@@ -28,7 +28,7 @@ const (
 // was last announced, and the schedule for the next announcement.
 type neighbourAnnouncement struct {
 	encodedList []byte
-	nodes       broker.NodeSet // the slots of the nodes in encodedList
+	nodes       topics.NodeSet // the slots of the nodes in encodedList
 	// when the next change of the neighbours is announced; 0 if no path has come up or failed
 	announceChangeAt int64
 	refreshAt        int64 // the earliest time to announce new round-trip times
@@ -37,7 +37,7 @@ type neighbourAnnouncement struct {
 
 // neighbourCache caches the set of nodes that a peer reaches directly.
 type neighbourCache struct {
-	nodes      broker.NodeSet
+	nodes      topics.NodeSet
 	isKnown    bool
 	cacheValid bool
 }
@@ -70,7 +70,7 @@ func (m *Mesh) AnnounceNeighbours(now int64) {
 	}
 	a.announceChangeAt = 0
 
-	var nodes broker.NodeSet
+	var nodes topics.NodeSet
 	for p := range m.peers {
 		if p.link.Relays() {
 			nodes.Add(p.slot)
@@ -97,7 +97,7 @@ func (m *Mesh) AnnounceNeighbours(now int64) {
 
 // Neighbours returns the slots of the nodes that the peer reaches directly, if it has announced
 // them.
-func (p *Peer) Neighbours() (nodes broker.NodeSet, known bool) {
+func (p *Peer) Neighbours() (nodes topics.NodeSet, known bool) {
 	n := &p.neighbours
 	if !n.cacheValid {
 		names, known := p.mesh.relayPaths.Neighbours(p.name)

@@ -1,15 +1,15 @@
 package mesh
 
 import (
-	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/route/topics"
 )
 
 // DelayWrites calls queue, and lets the frames that it sends wait for each link's next write, at
 // most until the deadline. A link with detached lanes does not wait, because the frames of those
 // lanes would overtake.
 func (m *Mesh) DelayWrites(deadline int64, queue func()) {
-	var idle broker.NodeSet
+	var idle topics.NodeSet
 	for p := range m.peers {
 		if !p.needsFlush && p.detachedLanes.laneCount == 0 {
 			idle.Add(p.slot)

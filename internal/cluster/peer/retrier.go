@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 )
 
 // heldRequests is a peer.Caller whose requests end when the test calls their callbacks.

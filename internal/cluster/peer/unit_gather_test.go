@@ -8,7 +8,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 )
 
 // fakeSet has peers that respond with their names, except that "failing" fails at once and "silent"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 )
 
 // maxListLength bounds each list in a report. The database keeps 100 holders, and a cluster has at

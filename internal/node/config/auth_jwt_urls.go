@@ -8,7 +8,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/auth/jwks"
+	"kleeblatt/internal/node/issuers/jwks"
 )
 
 // KeyURLs specifies where a node fetches an issuer's keys. Parsing a configuration never fetches

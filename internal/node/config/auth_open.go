@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"kleeblatt/internal/web/cors"
+	"kleeblatt/transport/cors"
 )
 
 // This file keeps the public away from open listeners, on which anonymous clients may do

@@ -22,7 +22,7 @@
 // lists the words that turn an option off, and Config.MayBecome rejects a reloaded configuration
 // whose omissions would grant more access.
 //
-// A per-realm setting is parsed in realms.go. internal/router/route describes how it reaches the
+// A per-realm setting is parsed in realms.go. internal/route describes how it reaches the
 // workers.
 //
 // A Config is immutable once it is built. The package starts no goroutines.

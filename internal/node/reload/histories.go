@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // historyWarnings describes the histories that lose events when one configuration replaces another.

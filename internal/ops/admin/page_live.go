@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/web/sse"
+	"kleeblatt/transport/sse"
 )
 
 // Open status pages receive two kinds of server-sent events. The event "now" is sent whenever the

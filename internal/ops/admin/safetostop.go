@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
 )
 
 const (

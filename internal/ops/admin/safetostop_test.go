@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/store/safety"
+	"kleeblatt/internal/cluster/safety"
 )
 
 // fullCluster is a StopChecker with one obstacle.

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"kleeblatt/internal/router/tail"
-	"kleeblatt/internal/web/sse"
+	"kleeblatt/internal/session/tail"
+	"kleeblatt/transport/sse"
 )
 
 // tailHeartbeatInterval is how often /tail sends an event although there are no lines.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
 )
 
 const (

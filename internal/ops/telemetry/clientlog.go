@@ -12,9 +12,9 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/logsample"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/hook"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 

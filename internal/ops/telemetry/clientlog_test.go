@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/base/logsample"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 // Each address gets one log line, and further requests are counted.

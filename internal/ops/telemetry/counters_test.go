@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 // The first realms are counted by name. The others share a label that is not a valid realm name.

@@ -10,7 +10,7 @@ import (
 
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
 	"kleeblatt/internal/wamp"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
 )
 
 // pausingRank puts a subscriber that pauses a publisher above those that only have a large queue.

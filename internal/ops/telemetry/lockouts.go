@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 func TestLockouts(t *testing.T) {

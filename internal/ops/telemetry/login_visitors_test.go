@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 func TestLoggedOutVisitorsAreNotLoginFailures(t *testing.T) {

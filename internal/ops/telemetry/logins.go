@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/logsample"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/worker"
 )
 
 func TestFailingLoginsRaiseAnAlarm(t *testing.T) {

@@ -2,7 +2,7 @@ package telemetry
 
 import (
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
 )
 
 // addPerURIMetrics adds up the workers' per-procedure and per-topic metrics.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/ops/admin"
-	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/session/traffic"
 )
 
 // trafficRequestTimeout is the longest time that TrafficSource.Traffic waits for the nodes'

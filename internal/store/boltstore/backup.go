@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 // ErrNotStore means that a file is not recognizable as a store or backup.
@@ -28,7 +27,7 @@ type InspectedFile struct {
 }
 
 // Inspect reads a store or backup file, whichever cluster it belongs to, for an operator. If the
-// error wraps eventstore.ErrStorageDamaged, the result holds the records that are still intact.
+// error wraps durable.ErrStorageDamaged, the result holds the records that are still intact.
 func Inspect(path string) (c InspectedFile, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -60,7 +59,7 @@ func InspectAt(f io.ReaderAt, size int64) (c InspectedFile, err error) {
 	// Only an intact file without a records bucket is known to be another program's.
 	isStore := r.HasMetaPage() && (r.Err() != nil || r.HasBucket(recordsBucket))
 	err = readRecords(r, func(string) error { return nil }, func(x durable.Record) { add(&c.Records, x) })
-	if !errors.Is(err, eventstore.ErrStorageDamaged) {
+	if !errors.Is(err, durable.ErrStorageDamaged) {
 		return c, err
 	}
 

@@ -13,7 +13,6 @@ import (
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 func TestTruncatedFileIsScannedOnlyOnRequest(t *testing.T) {
@@ -29,7 +28,7 @@ func TestTruncatedFileIsScannedOnlyOnRequest(t *testing.T) {
 		}
 		c, err := Inspect(path)
 		found := append(c.Records, c.UnlinkedRecords...)
-		if !errors.Is(err, eventstore.ErrStorageDamaged) || slices.ContainsFunc(found, func(r durable.Record) bool {
+		if !errors.Is(err, durable.ErrStorageDamaged) || slices.ContainsFunc(found, func(r durable.Record) bool {
 			return !ever[r]
 		}) {
 			t.Fatalf("%d bytes: a record was altered, or the error is %v", cut, err)

@@ -1,4 +1,4 @@
-// Package boltstore is the eventstore.Storage in a bbolt file. Backups are files of the same
+// Package boltstore is the durable.Storage in a bbolt file. Backups are files of the same
 // format.
 //
 // # Format

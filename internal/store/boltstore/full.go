@@ -9,7 +9,6 @@ import (
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 // When a commit does not fit on the volume, the store commits as much of it as it can, in this
@@ -67,7 +66,7 @@ func (d *database) commitRecords(records []durable.Record) error {
 		_, err = d.commitWhatFits(others, false)
 	}
 	if err != nil {
-		return eventstore.PartialCommitError{Cause: err}
+		return durable.PartialCommitError{Cause: err}
 	}
 	return nil
 }

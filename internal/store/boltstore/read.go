@@ -7,13 +7,12 @@ import (
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 // Read reads and checks a file. It first calls the function accept with the cluster identity from
 // the file's header. Unless accept returns an error, Read then calls the function each for every
-// intact record. The error wraps eventstore.ErrStorageDamaged if the file is damaged, and
-// eventstore.ErrStorageUnreadable if that is unknown because reading has failed.
+// intact record. The error wraps durable.ErrStorageDamaged if the file is damaged, and
+// durable.ErrStorageUnreadable if that is unknown because reading has failed.
 func Read(path string, accept func(cluster string) error, each func(durable.Record)) error {
 	f, size, err := openForReading(path)
 	if err != nil {
@@ -25,7 +24,7 @@ func Read(path string, accept func(cluster string) error, each func(durable.Reco
 }
 
 func newReader(file io.ReaderAt, size int64) *boltfile.Reader {
-	return boltfile.NewReader(file, size, eventstore.ErrStorageDamaged)
+	return boltfile.NewReader(file, size, durable.ErrStorageDamaged)
 }
 
 func readStoreFile(file io.ReaderAt, size int64, accept func(string) error, each func(durable.Record)) error {

@@ -13,7 +13,6 @@ import (
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -84,7 +83,7 @@ func TestStoreMatchesModel(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := rand.New(rand.NewPCG(2, 2))
-	model := new(eventstore.MemoryStorage)
+	model := new(durable.MemoryStorage)
 	s := unsynced(t, New(dir, "c1"))
 	for i := range testutil.Workload(90, 30) {
 		changes := randomChanges(r, 4000, []int{1, 30, 300, 4000}[r.IntN(4)], []float64{0, 0.5, 0.98, 1}[r.IntN(4)])
@@ -226,7 +225,7 @@ func TestDamageWhileOpen(t *testing.T) {
 			t.Logf("%s: this system prevents it: %v", name, err)
 			continue
 		}
-		if err := s.Commit(current); !errors.Is(err, eventstore.ErrStorageDamaged) {
+		if err := s.Commit(current); !errors.Is(err, durable.ErrStorageDamaged) {
 			t.Errorf("%s: the commit returns %v", name, err)
 		}
 		check(t, s.Replace(current[1:], true))
@@ -243,7 +242,7 @@ func TestCommitSucceedsOnceTheDirectoryExists(t *testing.T) {
 	records := []durable.Record{{Key: "k", Value: "v"}}
 	s, _, err := load(t, dir, "c1")
 	check(t, err)
-	if err := s.Commit(records); err == nil || errors.Is(err, eventstore.ErrStorageDamaged) {
+	if err := s.Commit(records); err == nil || errors.Is(err, durable.ErrStorageDamaged) {
 		t.Fatal(err)
 	}
 	check(t, os.Mkdir(dir, 0o700))

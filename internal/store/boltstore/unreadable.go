@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/store/durable"
 )
 
 // openForReading opens a store file. Its error wraps fs.ErrNotExist or
-// eventstore.ErrStorageUnreadable.
+// durable.ErrStorageUnreadable.
 func openForReading(path string) (f *os.File, size int64, err error) {
 	info, err := os.Stat(path)
 	switch {
@@ -38,7 +38,7 @@ func unreadable(cause error) error {
 	if withPath, ok := errors.AsType[*fs.PathError](cause); ok {
 		cause = withPath.Err
 	}
-	return fmt.Errorf("%w (%w)", eventstore.ErrStorageUnreadable, cause)
+	return fmt.Errorf("%w (%w)", durable.ErrStorageUnreadable, cause)
 }
 
 // describeUnreadable adds the path and the remedy to an error from unreadable.

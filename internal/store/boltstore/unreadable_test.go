@@ -13,7 +13,6 @@ import (
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 func TestUnreadableStoreIsNeverWritten(t *testing.T) {
@@ -33,7 +32,7 @@ func TestUnreadableStoreIsNeverWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectRefusal := func(action string, err error) {
-			if !errors.Is(err, eventstore.ErrStorageUnreadable) {
+			if !errors.Is(err, durable.ErrStorageUnreadable) {
 				t.Errorf("%s: %s returns %v, want that the store cannot be read", name, action, err)
 			}
 		}
@@ -69,7 +68,7 @@ func TestIOErrorIsNotDamage(t *testing.T) {
 
 	disk := failingDisk{bytes.NewReader(file.Bytes())}
 	err := readStoreFile(disk, int64(file.Len()), func(string) error { return nil }, func(durable.Record) {})
-	if !errors.Is(err, eventstore.ErrStorageUnreadable) {
+	if !errors.Is(err, durable.ErrStorageUnreadable) {
 		t.Errorf("reading returns %v, want that the store cannot be read", err)
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/store/eventstore"
 )
 
 // maxTransactionBytes is how many bytes of records one transaction writes when a new file is
@@ -38,7 +37,7 @@ func openWithOptions(
 	path string,
 	noSync bool,
 ) (*database, error) {
-	options := boltfile.Options{ErrDamaged: eventstore.ErrStorageDamaged, NoSync: noSync, OpenFile: openFile}
+	options := boltfile.Options{ErrDamaged: durable.ErrStorageDamaged, NoSync: noSync, OpenFile: openFile}
 	db, err := boltfile.Open(path, options)
 	if err != nil {
 		return nil, err

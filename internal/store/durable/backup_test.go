@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/route/wire"
 )
 
 func TestPartsRepeatTheSettingsAndKeepBoundsWithTheirEvents(t *testing.T) {

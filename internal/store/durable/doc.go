@@ -1,4 +1,4 @@
-// Package durable turns the changes of durable realms into commits of an eventstore.Storage.
+// Package durable turns the changes of durable realms into commits of an Storage.
 // docs/operate/durability.md states the guarantee.
 //
 //	cluster loop                                         committing goroutine

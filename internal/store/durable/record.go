@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/route/wire"
 )
 
 // FormatVersion is the version of the encoding of keys and values. Released routers read this
@@ -16,7 +15,7 @@ const FormatVersion = 1
 
 // Record is an entry of the storage. Its key consists of a Kind, the length of the realm's name in
 // two bytes, that name, and an id. Integers are big-endian.
-type Record = eventstore.StoredRecord
+type Record = StoredRecord
 
 // RecordKind is the type of a record. It determines the format of the record's id and value.
 type RecordKind byte
@@ -33,7 +32,7 @@ const (
 	// history.AppendEvents.
 	KindHistory RecordKind = 'h'
 	// KindRetained is the kind of a retained event, or of the record that one was deleted. The
-	// record's id is broker.RetainedEvent.Key, and its value is encoded by wire.AppendRetained.
+	// record's id is topics.RetainedEvent.Key, and its value is encoded by wire.AppendRetained.
 	KindRetained RecordKind = 'r'
 	// KindTopicEvent is an event of a history with per_topic. The id consists of the topic, a
 	// space, wire.HistoryRecord.Stamp and the publication id. The value consists of

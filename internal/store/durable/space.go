@@ -2,11 +2,9 @@ package durable
 
 import (
 	"math"
-
-	"kleeblatt/internal/store/eventstore"
 )
 
-// SpaceReporter is an eventstore.Storage that knows its free space.
+// SpaceReporter is an Storage that knows its free space.
 type SpaceReporter interface {
 	// SpareBytes estimates how many more bytes of keys and values fit. It may block.
 	SpareBytes() (bytes int64, isKnown bool)
@@ -18,7 +16,7 @@ type spaceReading struct {
 	isKnown    bool
 }
 
-func readSpace(s eventstore.Storage) (r spaceReading) {
+func readSpace(s Storage) (r spaceReading) {
 	if reporter, ok := s.(SpaceReporter); ok {
 		r.spareBytes, r.isKnown = reporter.SpareBytes()
 	}

@@ -8,15 +8,13 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"kleeblatt/internal/store/eventstore"
 )
 
 // host is a memory of keys and values with a writer. Its disk runs a job only when the test lets
 // it.
 type host struct {
 	*Writer
-	memory, disk eventstore.MemoryStorage
+	memory, disk MemoryStorage
 	now          int64
 	job          func()
 }
@@ -106,7 +104,7 @@ func TestDiskConvergesThroughFaults(t *testing.T) {
 }
 
 // smallDisk refuses every write that contains the value "large".
-type smallDisk struct{ *eventstore.MemoryStorage }
+type smallDisk struct{ *MemoryStorage }
 
 func refuseLarge(records []Record, write func() error) error {
 	if slices.ContainsFunc(records, func(r Record) bool { return r.Value == "large" }) {
@@ -124,11 +122,11 @@ func (d smallDisk) Replace(records []Record, setAside bool) error {
 }
 
 // fullDisk applies only the deletions of a write, as package boltstore may on a full volume.
-type fullDisk struct{ *eventstore.MemoryStorage }
+type fullDisk struct{ *MemoryStorage }
 
 func (d fullDisk) Commit(changes []Record) error {
 	d.MemoryStorage.Commit(slices.DeleteFunc(slices.Clone(changes), func(r Record) bool { return r.Value != "" }))
-	return eventstore.PartialCommitError{Cause: errors.New("full")}
+	return PartialCommitError{Cause: errors.New("full")}
 }
 
 func (d fullDisk) Replace(records []Record, _ bool) error {
@@ -173,7 +171,7 @@ func TestSupersededRecordStaysUntilItsReplacementIsCommitted(t *testing.T) {
 
 // measuredDisk records the largest number of records in a write.
 type measuredDisk struct {
-	eventstore.Storage
+	Storage
 	maxRecords int
 }
 

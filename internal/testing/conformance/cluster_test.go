@@ -19,11 +19,11 @@ import (
 
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 // clusters holds the single node and the three-node cluster that all tests share. Tests are

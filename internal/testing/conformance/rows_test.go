@@ -33,7 +33,7 @@ var unbuilt = map[string]string{
 
 // alsoHere lists the other packages whose tests cover checklist rows.
 var alsoHere = []string{
-	"../../../transport", "../../router/wire", "../../router/worker", "../../router/tables", "../../auth",
+	"../../../transport", "../../route/wire", "../../worker", "../../cluster/tables", "../../auth",
 }
 
 var (

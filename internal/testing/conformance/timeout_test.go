@@ -10,7 +10,7 @@ const timeouts = `{"caller":{"features":{"progressive_call_results":true}},"call
 
 const timedOut = "wamp.error.timeout"
 
-// A timeout of a millisecond expires, and one of an hour does not. internal/router/worker tests the
+// A timeout of a millisecond expires, and one of an hour does not. internal/worker tests the
 // exact timing with a virtual clock.
 func TestTMO_01_TMO_02_TMO_03_TMO_04_DealerEnforcesTimeout(t *testing.T) {
 	everywhere(t, func(p *place) {
@@ -98,7 +98,7 @@ func TestTMO_08_Announced(t *testing.T) {
 	})
 }
 
-// A call times out when its progressive results stall. internal/router/worker uses a virtual clock
+// A call times out when its progressive results stall. internal/worker uses a virtual clock
 // to test that each result restarts the timeout.
 func TestPCR_11_AStreamThatStalls(t *testing.T) {
 	everywhere(t, func(p *place) {

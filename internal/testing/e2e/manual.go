@@ -71,7 +71,7 @@ func GuideBlocks(t *testing.T, name, heading, language string) []string {
 func GuideConfig(t *testing.T, example string) string {
 	t.Helper()
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
-	plugins := Path("internal/router/plugin/examples")
+	plugins := Path("internal/node/plugin/examples")
 	dir := t.TempDir()
 	cert, key, err := certs.New(x509.Certificate{DNSNames: []string{"node1"}, IsCA: true, BasicConstraintsValid: true},
 		nil).Write(dir, "node1")

@@ -14,7 +14,7 @@ import (
 // simulator.
 func TestHeadersDoNotChangeState(t *testing.T) {
 	checked := func(path string) bool {
-		return !under(path, "chaos") || underAny(path, []string{"chaos/sim", "chaos/simnode"})
+		return !under(path, "chaos") || under(path, "chaos/sim")
 	}
 	for _, s := range sources(t, checked, parser.ParseComments) {
 		if ast.IsGenerated(s.file) {

@@ -147,7 +147,7 @@ func namesOf(t *testing.T) *programNames {
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.BasicLit:
-				if under(s.path, "chaos") {
+				if under(s.path, "chaos") && !under(s.path, "chaos/clients") {
 					break
 				}
 				for _, word := range nameInText.FindAllString(textOf(n), -1) {

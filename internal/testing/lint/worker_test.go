@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-const workerFolder = "internal/router/worker"
+const workerFolder = "internal/worker"
 
 // eachWorkerName calls f for each identifier in the functions of the worker's files, with the
 // function's name.

@@ -421,7 +421,7 @@ func helpParagraph(paragraph string) (text string) {
 
 // builtins returns the URIs in the worker's table of meta procedures.
 func (g *generator) builtins() (uris []string) {
-	inspect(g.source, "internal/router/worker", func(table *ast.CompositeLit) {
+	inspect(g.source, "internal/worker", func(table *ast.CompositeLit) {
 		if table.Type == nil || types.ExprString(table.Type) != "[]metaProcedure" {
 			return
 		}
@@ -435,7 +435,7 @@ func (g *generator) builtins() (uris []string) {
 		}
 	})
 	if uris == nil {
-		panic("internal/router/worker has no table of meta procedures")
+		panic("internal/worker has no table of meta procedures")
 	}
 	return uris
 }

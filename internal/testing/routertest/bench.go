@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"testing"
 
-	"kleeblatt/dealer"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/procedures"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/worker"
 )
 
 // Bench drives one worker of a node and reuses the slice of its effects, so that tests can count
@@ -113,7 +113,7 @@ func (b *Bench) JoinRealm(realm string, s wamp.Serializer, msgs ...string) (work
 
 // RegistrationID returns the id of a procedure's registration.
 func (b *Bench) RegistrationID(realm, procedure string) uint64 {
-	return b.realms.Get(realm).Cell.Load().Dealer.Get(dealer.Key{Procedure: procedure}).ID
+	return b.realms.Get(realm).Cell.Load().Dealer.Get(procedures.Key{Procedure: procedure}).ID
 }
 
 func (b *Bench) ExpectNoAllocs(name string, f func()) {

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/wire"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/worker"
 )
 
 // Cluster is a set of nodes with their workers and tables, connected by queues that a test drains

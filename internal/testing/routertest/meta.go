@@ -3,11 +3,11 @@ package routertest
 import (
 	"fmt"
 
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/tables"
-	"kleeblatt/internal/router/worker"
-	"kleeblatt/internal/store/history"
+	"kleeblatt/broker/history"
+	"kleeblatt/internal/cluster/tables"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 // respondToMetaQuery handles a call of a meta procedure, as the cluster loop does.

@@ -3,7 +3,7 @@ package routertest
 import (
 	"fmt"
 
-	"kleeblatt/internal/router/tables"
+	"kleeblatt/internal/cluster/tables"
 )
 
 // UseProductionRetentionLimits replaces the node's small test limit on retained events with the

@@ -1,9 +1,9 @@
 package routertest
 
 import (
-	"kleeblatt/broker"
-	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/worker"
 )
 
 // ResumeGrace is how long a presence member stays in the member list after its session was lost.
@@ -14,7 +14,7 @@ const ResumeGrace = worker.DefaultResumeGrace
 // decides which changes are sent together.
 func (c *Cluster) FlushPresenceUpdates() {
 	for _, n := range c.Nodes {
-		n.tableEffects = n.Rooms.Flush(c.Now, func(to broker.WorkerSet, update *route.PresenceUpdate) {
+		n.tableEffects = n.Rooms.Flush(c.Now, func(to topics.WorkerSet, update *route.PresenceUpdate) {
 			for w := range to.Each {
 				c.enqueueAction(queueKey{n.Index, -1, n.Index, w, 0}, nil, func() {
 					n.Feed(w, worker.Input{Kind: worker.InPresenceUpdate, Presence: update})

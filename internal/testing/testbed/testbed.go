@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 )
 

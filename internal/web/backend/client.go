@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // Entry holds the settings of one entry of http_procedures.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/base/reserve"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

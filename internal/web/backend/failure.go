@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 

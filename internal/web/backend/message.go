@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 
 	"kleeblatt/internal/base/textfile"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/web/traceparent"

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/base/reserve"
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // A workerPool never responds to hangingProcedure.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 // recheckReserveDivisor is the part of an authorizer's slots that only rechecks may use.

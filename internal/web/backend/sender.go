@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/route"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/web/sse"
+	"kleeblatt/transport/sse"
 )
 
 // An event id holds what a WAMP client would remember between its sessions. Its text is

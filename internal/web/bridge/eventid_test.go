@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/web/sse"
+	"kleeblatt/transport/sse"
 )
 
 const testUser = 7

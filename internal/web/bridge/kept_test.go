@@ -13,7 +13,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/web/pipe"
 	"kleeblatt/internal/web/pool"
-	"kleeblatt/internal/web/sse"
+	"kleeblatt/transport/sse"
 )
 
 // scriptedStream is a kept stream whose router the test plays, in virtual time. The positions have

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/faults/netlab"
 	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"

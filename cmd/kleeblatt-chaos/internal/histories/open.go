@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )

@@ -42,7 +42,7 @@ func runFleet(t *testing.T, flags ...string) (string, error) {
 	}
 	binary := e2e.Built(t, e2e.Build)
 	client := e2e.Path("transport/python/src")
-	cmd := exec.CommandContext(t.Context(), python, e2e.Path("chaos/fleet/run.py"), "--kleeblatt", binary,
+	cmd := exec.CommandContext(t.Context(), python, e2e.Path("chaos/faults/fleet/run.py"), "--kleeblatt", binary,
 		"--interval=0.2", "--uptime=3", "--outage=1", "--max-backoff=1")
 	cmd.Args = append(cmd.Args, flags...)
 	cmd.Args = append(cmd.Args, "--ports")

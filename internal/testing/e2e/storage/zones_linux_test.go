@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/degrade"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/degrade"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/transport/client"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/degrade"
+	"kleeblatt/internal/testing/degrade"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/task"
 )

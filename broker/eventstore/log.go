@@ -1,0 +1,373 @@
+package eventstore
+
+import (
+	"container/heap"
+	"slices"
+	"sort"
+
+	"kleeblatt/internal/route/wire"
+)
+
+// timedPublicationNumber is a publication number of a source, with its time on the local clock.
+type timedPublicationNumber struct {
+	number    uint64
+	timeNanos int64
+}
+
+func (p *timedPublicationNumber) advanceTo(to timedPublicationNumber) {
+	if to.number > p.number {
+		*p = to
+	}
+}
+
+// publicationRecord is one buffered publication. The replay buffers of overlapping subscriptions
+// share it.
+type publicationRecord struct {
+	timedPublicationNumber
+	frame         []byte // the encoded publication; nil once every buffer has evicted it
+	buffers       []*replayBuffer
+	refCount      int
+	inlineBuffers [1]*replayBuffer // the backing array of buffers in the usual case of a single buffer
+}
+
+func (r *publicationRecord) memoryBytes() int { return len(r.frame) + recordOverheadBytes }
+
+// replayBuffer is the replay buffer of one subscription. It holds all of the subscription's records
+// that are numbered above evictedUpTo.
+type replayBuffer struct {
+	key uint64
+	recordQueue
+	bytes       int
+	evictedUpTo timedPublicationNumber
+
+	log              *publicationLog
+	realmMemoryShare *realmMemoryShare[nonEmptyBuffers]
+	indexInShare     int // the buffer's index in realmMemoryShare.items.buffers, while it has records
+}
+
+// publicationLog holds the replay buffers of one source, at the source itself or at a replica. A
+// subscription without recent events has no buffer.
+type publicationLog struct {
+	source            wire.Source
+	latestNumber      uint64 // the log is complete up to this publication number
+	sourceHasShutDown bool   // the source has shut down, and latestNumber is final
+
+	// deletedBuffersLostUpTo is the highest point up to which any deleted buffer had evicted its
+	// events. A subscription without a buffer may have lost events up to this point.
+	deletedBuffersLostUpTo timedPublicationNumber
+	// bufferingGuaranteedFrom is the publication below which the source may not have kept a
+	// subscription, and so may not have buffered its events. Only replicas use it.
+	bufferingGuaranteedFrom timedPublicationNumber
+	// replicasContainedInCopy lists the replica nodes whose copies of the log, as they were when
+	// the source crashed, are fully contained in this copy.
+	replicasContainedInCopy []uint64
+	// alwaysKeptKeys are the sorted keys of the subscriptions that the source kept from its first
+	// publication until it shut down.
+	alwaysKeptKeys []uint64
+
+	buffersBySubscriptionKey map[uint64]*replayBuffer
+	lastUsedBuffer           *replayBuffer // the latest result of getOrCreateBuffer; may be nil
+
+	// all records, ordered by number; evicted ones stay until compact removes them
+	recordQueue
+	evictedRecordCount int                // the number of evicted entries in records
+	emptyBuffers       []emptyBufferEntry // the buffers without records, in the order in which they became empty
+	usedMemoryBytes    int
+	realmMemoryShares  *bufferShares // the memory accounting per realm, which all logs of the Store share
+
+	replicaSenders []*replicaSender
+	stoppedSenders []*replicaSender // former senders whose batches are still in flight
+	spares         spareMemory
+
+	// createdAt and updatedAt are when a replica received its first and its last batch of this log.
+	createdAt, updatedAt int64
+}
+
+// emptyBufferEntry records that a buffer has become empty. It is outdated if the buffer has had
+// records since.
+type emptyBufferEntry struct {
+	*replayBuffer
+	// evictedUpToNumber is the buffer's evictedUpTo.number when the buffer became empty.
+	evictedUpToNumber uint64
+}
+
+// minEmptyBuffersToPrune is the length up to which publicationLog.emptyBuffers is not searched for
+// outdated entries.
+const minEmptyBuffersToPrune = 16
+
+func newLog(source wire.Source, shares *bufferShares) *publicationLog {
+	return &publicationLog{
+		source:                   source,
+		buffersBySubscriptionKey: map[uint64]*replayBuffer{},
+		realmMemoryShares:        shares,
+	}
+}
+
+func (l *publicationLog) getOrCreateBuffer(key uint64) *replayBuffer {
+	if b := l.lastUsedBuffer; b != nil && b.key == key {
+		return b
+	}
+
+	b := l.buffersBySubscriptionKey[key]
+	if b == nil {
+		b = &replayBuffer{
+			key:              key,
+			evictedUpTo:      l.deletedBuffersLostUpTo,
+			log:              l,
+			realmMemoryShare: l.realmMemoryShares.shareOfRealm(""),
+		}
+		b.realmMemoryShare.usedAmount += bufferOverheadBytes
+		l.buffersBySubscriptionKey[key] = b
+		l.usedMemoryBytes += bufferOverheadBytes
+	}
+
+	l.lastUsedBuffer = b
+	return b
+}
+
+// append copies a frame into the replay buffers of the subscriptions with the given keys. A buffer
+// that would exceed limit bytes evicts its oldest records.
+func (l *publicationLog) append(at timedPublicationNumber, frame []byte, keys []uint64, limit int) {
+	if len(frame) > MaxEventBytes {
+		for _, key := range keys {
+			l.evictUpTo(l.getOrCreateBuffer(key), at)
+		}
+		return
+	}
+
+	r := l.spares.newRecord(at, frame)
+	for _, key := range keys {
+		if b := l.getOrCreateBuffer(key); b.evictedUpTo.number < at.number && !slices.Contains(r.buffers, b) {
+			if len(b.records) == 0 {
+				b.markNonEmpty(frame)
+			}
+
+			r.buffers = append(r.buffers, b)
+			b.pushRecord(r)
+			b.bytes += r.memoryBytes()
+			b.realmMemoryShare.usedAmount += r.memoryBytes()
+		}
+	}
+
+	r.refCount = len(r.buffers)
+	if r.refCount == 0 {
+		return
+	}
+
+	l.pushRecord(r)
+	l.usedMemoryBytes += r.memoryBytes()
+
+	for _, b := range r.buffers {
+		for b.bytes > limit && len(b.records) > 1 {
+			l.evictUpTo(b, b.records[0].timedPublicationNumber)
+		}
+	}
+}
+
+// evictUpTo evicts a replay buffer's records up to and including the publication upTo.
+func (l *publicationLog) evictUpTo(b *replayBuffer, upTo timedPublicationNumber) {
+	if upTo.number <= b.evictedUpTo.number {
+		return
+	}
+
+	b.evictedUpTo = upTo
+	for len(b.records) > 0 && b.records[0].number <= upTo.number {
+		r := b.popRecord()
+		b.bytes -= r.memoryBytes()
+		l.realmMemoryShares.releaseAmount(b.realmMemoryShare, r.memoryBytes())
+		if len(b.records) == 0 {
+			b.realmMemoryShare.items.remove(b)
+		}
+
+		r.refCount--
+		if r.refCount == 0 {
+			l.usedMemoryBytes -= r.memoryBytes()
+			l.spares.releaseFrame(r)
+			l.evictedRecordCount++
+		}
+	}
+
+	if len(b.records) == 0 {
+		b.recordQueue = recordQueue{}
+		l.emptyBuffers = append(l.emptyBuffers, emptyBufferEntry{b, upTo.number})
+		// Each buffer has at most one valid entry, so most entries are outdated.
+		if len(l.emptyBuffers) > 2*len(l.buffersBySubscriptionKey)+minEmptyBuffersToPrune {
+			l.emptyBuffers = slices.DeleteFunc(l.emptyBuffers, emptyBufferEntry.isOutdated)
+		}
+	}
+
+	for _, f := range l.replicaSenders {
+		f.queueLossReport(b)
+	}
+
+	l.removeEvictedRecords()
+}
+
+// removeEvictedRecords removes the evicted entries at the front of l.records. Once more than half
+// of the entries are evicted, it removes all evicted ones.
+func (l *publicationLog) removeEvictedRecords() {
+	for len(l.records) > 0 && l.records[0].frame == nil {
+		l.spares.releaseRecord(l.popRecord())
+		l.evictedRecordCount--
+	}
+
+	if l.evictedRecordCount > len(l.records)/2 {
+		l.records = slices.DeleteFunc(l.records, func(r *publicationRecord) bool { return r.frame == nil })
+		l.evictedRecordCount = 0
+	}
+
+	if len(l.records) == 0 {
+		l.recordQueue = recordQueue{}
+		l.spares = spareMemory{}
+	}
+}
+
+// evictOldest frees the oldest record. Without records it deletes the buffer that has been empty
+// for longest.
+func (l *publicationLog) evictOldest() {
+	if len(l.records) == 0 {
+		l.deleteOldestEmptyBuffer()
+		return
+	}
+
+	r := l.records[0]
+	// The last eviction releases the record, so the loop ends as soon as it has no frame.
+	for i := 0; r.frame != nil; i++ {
+		l.evictUpTo(r.buffers[i], r.timedPublicationNumber)
+	}
+}
+
+func (l *publicationLog) deleteOldestEmptyBuffer() {
+	e := l.emptyBuffers[0]
+	l.emptyBuffers[0] = emptyBufferEntry{}
+	l.emptyBuffers = l.emptyBuffers[1:]
+
+	if !e.isOutdated() {
+		l.deletedBuffersLostUpTo.advanceTo(e.replayBuffer.evictedUpTo)
+		delete(l.buffersBySubscriptionKey, e.key)
+		l.lastUsedBuffer = nil
+		l.usedMemoryBytes -= bufferOverheadBytes
+		l.realmMemoryShares.releaseAmount(e.realmMemoryShare, bufferOverheadBytes)
+	}
+
+	if len(l.buffersBySubscriptionKey) == 0 {
+		// Allocate a new map, because a Go map never shrinks.
+		l.buffersBySubscriptionKey = map[uint64]*replayBuffer{}
+		l.emptyBuffers = nil
+	}
+}
+
+// clear removes everything from a log that is no longer needed.
+func (l *publicationLog) clear() {
+	l.replicaSenders = nil
+	for l.usedMemoryBytes > 0 {
+		l.evictOldest()
+	}
+}
+
+// removeExpired removes old records and empty buffers. It reports whether it stopped at the limit
+// for one tick.
+func (l *publicationLog) removeExpired(now int64) (more bool) {
+	for range maxExpirationsPerTick {
+		switch {
+		case len(l.records) > 0 && now-l.records[0].timeNanos > maxRecordAge:
+			l.evictOldest()
+		case len(l.emptyBuffers) > 0 && (l.emptyBuffers[0].isOutdated() ||
+			now-l.emptyBuffers[0].replayBuffer.evictedUpTo.timeNanos > maxEmptyBufferAge):
+			l.deleteOldestEmptyBuffer()
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+func (e emptyBufferEntry) isOutdated() bool {
+	return len(e.records) > 0 || e.replayBuffer.evictedUpTo.number != e.evictedUpToNumber
+}
+
+// lostUpTo returns the latest publication up to which the replay buffer of the subscription with
+// the given key may have lost its records.
+func (l *publicationLog) lostUpTo(key uint64) timedPublicationNumber {
+	if b := l.buffersBySubscriptionKey[key]; b != nil {
+		return b.evictedUpTo
+	}
+	return l.deletedBuffersLostUpTo
+}
+
+func (l *publicationLog) hasRecordAfter(n uint64) bool {
+	return len(l.records) > 0 && l.records[len(l.records)-1].number > n
+}
+
+// recordsAfter returns the records numbered above n.
+func recordsAfter(records []*publicationRecord, n uint64) []*publicationRecord {
+	if len(records) == 0 || records[len(records)-1].number <= n {
+		return nil
+	}
+
+	// Numbers are distinct, which limits how many records can follow n. Replication usually needs
+	// only the last few.
+	if limit := records[len(records)-1].number - n; limit < uint64(len(records)) {
+		records = records[len(records)-int(limit):]
+	}
+	return records[sort.Search(len(records), func(i int) bool { return records[i].number > n }):]
+}
+
+// lastNumberBefore returns the publication number of a subscription's last record from before the
+// time at, or 0.
+func (l *publicationLog) lastNumberBefore(key uint64, at int64) uint64 {
+	if b := l.buffersBySubscriptionKey[key]; b != nil {
+		if i := sort.Search(len(b.records), func(i int) bool { return b.records[i].timeNanos >= at }); i > 0 {
+			return b.records[i-1].number
+		}
+	}
+	return 0
+}
+
+// forEachRecordAfter calls the function take for each record of the given subscriptions whose
+// number is above cursor, in order and once per record, until take returns false. It returns the
+// publication number up to which take has accepted all such records.
+func (l *publicationLog) forEachRecordAfter(
+	keys []uint64,
+	cursor uint64,
+	take func(*publicationRecord) bool,
+) (upTo uint64) {
+	var m mergeHeap
+	for _, key := range keys {
+		if b := l.buffersBySubscriptionKey[key]; b != nil {
+			if rest := recordsAfter(b.records, cursor); rest != nil {
+				m = append(m, rest)
+			}
+		}
+	}
+
+	heap.Init(&m)
+	for len(m) > 0 {
+		if r := m[0][0]; r.number > cursor {
+			if !take(r) {
+				return cursor
+			}
+			cursor = r.number
+		}
+
+		m[0] = m[0][1:]
+		if len(m[0]) == 0 {
+			m[0] = m[len(m)-1]
+			m = m[:len(m)-1]
+		}
+		if len(m) > 1 {
+			heap.Fix(&m, 0)
+		}
+	}
+
+	return l.latestNumber
+}
+
+// mergeHeap is a heap of non-empty runs of records, ordered by their first numbers.
+type mergeHeap [][]*publicationRecord
+
+func (m mergeHeap) Len() int           { return len(m) }
+func (m mergeHeap) Less(i, j int) bool { return m[i][0].number < m[j][0].number }
+func (m mergeHeap) Swap(i, j int)      { m[i], m[j] = m[j], m[i] }
+func (*mergeHeap) Push(any)            { panic("eventstore: a merge only shrinks") }
+func (*mergeHeap) Pop() any            { panic("eventstore: read removes runs itself") }

@@ -1,0 +1,111 @@
+package eventstore
+
+import (
+	"encoding/binary"
+	"slices"
+	"testing"
+
+	"kleeblatt/internal/route/wire"
+
+	"pgregory.net/rapid"
+)
+
+// A log is compared with a plain list of everything that was appended. Whatever it has evicted, a
+// read returns exactly the events above both the cursor and the subscription's lost, in order, and
+// its bytes add up.
+func TestLogAgainstAList(t *testing.T) {
+	type event struct {
+		number uint64
+		keys   []uint64
+	}
+	someKeys := rapid.SliceOfNDistinct(rapid.Uint64Range(1, 4), 1, 3, rapid.ID)
+	rapid.Check(t, func(t *rapid.T) {
+		l := newLog(wire.Source{}, new(bufferShares))
+		now := int64(0)
+		var all []event
+		t.Repeat(map[string]func(*rapid.T){
+			"append": func(t *rapid.T) {
+				l.latestNumber += rapid.Uint64Range(1, 3).Draw(t, "step")
+				e := event{l.latestNumber, someKeys.Draw(t, "keys")}
+				all = append(all, e)
+				l.append(timedPublicationNumber{l.latestNumber, now},
+					make([]byte, rapid.SampledFrom([]int{1, 300, MaxEventBytes + 1}).Draw(t, "size")), e.keys, 1000)
+			},
+			"age": func(t *rapid.T) {
+				now += rapid.SampledFrom([]int64{second, maxRecordAge, maxEmptyBufferAge}).Draw(t, "time")
+				l.removeExpired(now)
+			},
+			"evict": func(t *rapid.T) {
+				if l.usedMemoryBytes > 0 {
+					l.evictOldest()
+				}
+			},
+			"": func(t *rapid.T) {
+				keys := someKeys.Draw(t, "keys")
+				cursor := rapid.Uint64Range(0, l.latestNumber).Draw(t, "cursor")
+				var got, want []uint64
+				if upTo := l.forEachRecordAfter(keys, cursor, func(r *publicationRecord) bool {
+					got = append(got, r.number)
+					return true
+				}); upTo != l.latestNumber {
+					t.Fatalf("read up to %d of %d", upTo, l.latestNumber)
+				}
+				for _, e := range all {
+					if e.number > cursor && slices.ContainsFunc(keys, func(k uint64) bool {
+						return slices.Contains(e.keys, k) && e.number > l.lostUpTo(k).number
+					}) {
+						want = append(want, e.number)
+					}
+				}
+				if !slices.Equal(got, want) {
+					t.Fatalf("read %v, want %v", got, want)
+				}
+				bytes := len(l.buffersBySubscriptionKey) * bufferOverheadBytes
+				for _, r := range l.records {
+					if r.frame != nil {
+						bytes += r.memoryBytes()
+					}
+				}
+				if bytes != l.usedMemoryBytes {
+					t.Fatalf("%d bytes are counted as %d", bytes, l.usedMemoryBytes)
+				}
+				uncharged := 0
+				unlisted := 0
+				for _, b := range l.buffersBySubscriptionKey {
+					uncharged += b.bytes + bufferOverheadBytes
+					unlisted += min(len(b.records), 1)
+				}
+				for _, x := range l.realmMemoryShares.list {
+					uncharged -= x.usedAmount
+					unlisted -= len(x.items.buffers)
+				}
+				if uncharged != 0 || unlisted != 0 {
+					t.Fatalf("the shares lack %d bytes and %d buffers", uncharged, unlisted)
+				}
+			},
+		})
+	})
+}
+
+// A log whose buffers are full reuses the memory of the records that it evicts, and still holds the
+// right frames.
+func TestFullLogDoesNotAllocate(t *testing.T) {
+	l := newLog(wire.Source{}, new(bufferShares))
+	frame := make([]byte, 200)
+	appendEvents := func() {
+		for range 1000 {
+			l.latestNumber++
+			binary.BigEndian.PutUint64(frame, l.latestNumber)
+			l.append(timedPublicationNumber{number: l.latestNumber}, frame, []uint64{l.latestNumber % 3}, 20_000)
+		}
+	}
+	appendEvents()
+	if n := testing.AllocsPerRun(100, appendEvents); n != 0 {
+		t.Errorf("1,000 events take %v allocations", n)
+	}
+	for _, r := range l.records {
+		if r.frame != nil && binary.BigEndian.Uint64(r.frame) != r.number {
+			t.Fatalf("record %d has the frame %x", r.number, r.frame)
+		}
+	}
+}

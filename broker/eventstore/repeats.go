@@ -1,0 +1,231 @@
+package eventstore
+
+import (
+	"cmp"
+	"slices"
+
+	"kleeblatt/internal/route/wire"
+)
+
+// Ordinary subscriptions, which are not kept, share one record of each x_once stream per worker.
+//
+// A publisher that reconnects can overtake its own acknowledged events, which it will not retry.
+// The worker cannot hold the new events back, because it does not know whether the earlier ones
+// concern its topics. It delivers the earlier ones late instead.
+//
+// Invariant: no number in recentStream.overtaken has arrived. A range only ever covers numbers that
+// an arrival has skipped, and each later arrival removes its own number. The worker therefore
+// accepts every number at most once.
+
+const (
+	// maxRecentStreams is the capacity of each of the two maps in recentStreams. A worker thus
+	// remembers at least this many x_once streams.
+	maxRecentStreams = 1 << 15
+	// maxOvertakenRanges limits recentStream.overtaken. A publisher that uses the HTTP bridge can
+	// change its node with every request, and a range may never fill, because a worker receives
+	// only some topics.
+	maxOvertakenRanges = 4096
+	// While a worker has maxOvertakenRangesPerWorker ranges, a stream grows only up to
+	// reservedOvertakenRanges.
+	maxOvertakenRangesPerWorker = 1 << 18
+	reservedOvertakenRanges     = 16
+)
+
+// Arrival relates an x_once publication to those of its stream that have reached the worker before.
+// The zero value describes a publication that is in order.
+type Arrival struct {
+	IsRepeat bool
+	// IsSecondRetry is true for a repeat that has already arrived as a repeat.
+	IsSecondRetry bool
+	overtakenBy   overtakeSerial // 0 unless the publication is late
+}
+
+// IsLate reports whether the publication is new to the worker, although a later one of its stream
+// has arrived.
+func (a Arrival) IsLate() bool { return a.overtakenBy != 0 }
+
+// overtakeSerial numbers the publications that have arrived ahead of acknowledged predecessors,
+// from 1.
+type overtakeSerial uint64
+
+// recentStreams holds the x_once streams that a worker has seen recently. When currentGeneration is
+// full, it replaces previousGeneration, whose entries are discarded.
+type recentStreams struct {
+	currentGeneration, previousGeneration map[uint64]recentStream
+	latestLoss                            LossSerial
+	hasHadOrphans                         bool
+	rangeCount                            int // the overtaken ranges of all streams
+	nextRangeExpiryAt                     int64
+}
+
+type recentStream struct {
+	highestSeq    uint64     // the highest wire.OnceStreamPosition.N
+	highestRepeat uint64     // the highest one that has arrived as a repeat
+	orphanedBy    LossSerial // 0 unless the stream is orphaned
+	nodeSlot      uint8      // the node from which highestSeq arrived first
+	// overtaken lists, in ascending order, the numbers below highestSeq that may still arrive from
+	// the publisher's earlier sessions.
+	overtaken []overtakenRange
+}
+
+// overtakenRange holds the numbers in (after, upTo].
+type overtakenRange struct {
+	after, upTo uint64
+	by          overtakeSerial
+	openedAt    int64
+}
+
+func (r *recentStreams) get(stream uint64) recentStream {
+	if x, known := r.currentGeneration[stream]; known {
+		return x
+	}
+	return r.previousGeneration[stream]
+}
+
+// startGeneration discards the streams that have been idle for a generation.
+func (r *recentStreams) startGeneration() {
+	for _, x := range r.previousGeneration {
+		r.rangeCount -= len(x.overtaken)
+	}
+	r.previousGeneration = r.currentGeneration
+	r.currentGeneration = map[uint64]recentStream{}
+}
+
+// hasSpaceForRanges reports whether the worker is below its limit. At the limit, it removes the
+// ranges that are too old to fill.
+func (r *recentStreams) hasSpaceForRanges(now int64) bool {
+	if r.rangeCount > maxOvertakenRangesPerWorker && now >= r.nextRangeExpiryAt {
+		r.nextRangeExpiryAt = now + minute
+		for _, generation := range []map[uint64]recentStream{r.currentGeneration, r.previousGeneration} {
+			for id, x := range generation {
+				count := len(x.overtaken)
+				recent := slices.DeleteFunc(x.overtaken, func(o overtakenRange) bool {
+					return now-o.openedAt > onceStreamRetention
+				})
+				if len(recent) < count {
+					r.rangeCount -= count - len(recent)
+					x.overtaken = slices.Clone(recent)
+					generation[id] = x
+				}
+			}
+		}
+	}
+	return r.rangeCount <= maxOvertakenRangesPerWorker
+}
+
+// limitRanges removes the lowest range of a stream that has just gained one, if that exceeds a
+// limit.
+func (r *recentStreams) limitRanges(now int64, stream uint64) {
+	limit := reservedOvertakenRanges
+	if r.hasSpaceForRanges(now) {
+		limit = maxOvertakenRanges
+	}
+
+	if x := r.currentGeneration[stream]; len(x.overtaken) > limit {
+		x.overtaken = x.overtaken[1:]
+		r.currentGeneration[stream] = x
+		r.rangeCount--
+	}
+}
+
+// rangeCountBelow returns how many overtaken ranges have a number up to n.
+func (rs *recentStream) rangeCountBelow(n uint64) int {
+	count, _ := slices.BinarySearchFunc(rs.overtaken, n, func(r overtakenRange, n uint64) int {
+		return cmp.Compare(r.after, n)
+	})
+	return count
+}
+
+// classify also returns the index of a late publication's range.
+func (rs *recentStream) classify(n uint64) (a Arrival, rangeIndex int) {
+	if n > rs.highestSeq {
+		return Arrival{}, 0
+	}
+	if i := rs.rangeCountBelow(n) - 1; i >= 0 && n <= rs.overtaken[i].upTo {
+		return Arrival{overtakenBy: rs.overtaken[i].by}, i
+	}
+	return Arrival{IsRepeat: true, IsSecondRetry: n <= rs.highestRepeat}, 0
+}
+
+// highestOvertakenUpTo returns the highest number up to n that may still arrive late, or 0.
+func (rs *recentStream) highestOvertakenUpTo(n uint64) uint64 {
+	if i := rs.rangeCountBelow(n) - 1; i >= 0 {
+		return min(rs.overtaken[i].upTo, n)
+	}
+	return 0
+}
+
+// acknowledgedElsewhere returns the highest predecessor of o that another worker has acknowledged.
+// The publisher sends the remaining predecessors through the same worker as o, so they cannot be
+// late.
+func acknowledgedElsewhere(o *wire.OnceStreamPosition) uint64 {
+	upTo := o.Older
+	for _, d := range o.After {
+		upTo = max(upTo, d.N)
+	}
+	return min(upTo, o.N-1)
+}
+
+// recordLate removes o from the range with the index i, together with the predecessors that o would
+// have followed.
+func (rs *recentStream) recordLate(i int, o *wire.OnceStreamPosition) {
+	r := rs.overtaken[i]
+	rs.overtaken[i].after = o.N
+	if o.N == r.upTo {
+		rs.overtaken = slices.Delete(rs.overtaken, i, i+1)
+	}
+
+	if upTo := acknowledgedElsewhere(o); upTo > r.after {
+		r.upTo = upTo
+		rs.overtaken = slices.Insert(rs.overtaken, i, r)
+	}
+
+	if cap(rs.overtaken) > max(4*len(rs.overtaken), reservedOvertakenRanges) {
+		rs.overtaken = slices.Clone(rs.overtaken) // rangeCount does not cover spare capacity
+	}
+}
+
+// RecordArrival records and classifies an x_once publication from the node in the given slot.
+func (s *Store) RecordArrival(now int64, o *wire.OnceStreamPosition, nodeSlot uint8) Arrival {
+	t := &s.recentStreams
+	x, known := t.currentGeneration[o.Stream]
+	if !known {
+		x = t.previousGeneration[o.Stream]
+		delete(t.previousGeneration, o.Stream)
+		if t.currentGeneration == nil || len(t.currentGeneration) >= maxRecentStreams {
+			t.startGeneration()
+		}
+	}
+
+	earlierRangeCount := len(x.overtaken)
+	a, rangeIndex := x.classify(o.N)
+	switch {
+	case a.IsRepeat:
+		s.stats.Repeats++
+		x.highestRepeat = max(x.highestRepeat, o.N)
+	case a.IsLate():
+		x.recordLate(rangeIndex, o)
+	default:
+		if upTo := acknowledgedElsewhere(o); upTo > x.highestSeq {
+			x.overtaken = append(x.overtaken,
+				overtakenRange{x.highestSeq, upTo, s.newerValues.recordOvertake(now), now})
+		}
+		x.highestSeq = o.N
+		x.orphanedBy = 0
+		x.nodeSlot = nodeSlot
+	}
+
+	t.currentGeneration[o.Stream] = x
+	t.rangeCount += len(x.overtaken) - earlierRangeCount
+	if len(x.overtaken) > earlierRangeCount {
+		t.limitRanges(now, o.Stream)
+	}
+	return a
+}
+
+// PeekArrival is like RecordArrival, but does not record the publication.
+func (s *Store) PeekArrival(o *wire.OnceStreamPosition) Arrival {
+	x := s.recentStreams.get(o.Stream)
+	a, _ := x.classify(o.N)
+	return a
+}

@@ -1,0 +1,316 @@
+package clientcheck
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A publication is the object of a publish command.
+type publication struct {
+	*command
+	number int
+	// The publisher's connections that have carried the first and the last attempt.
+	firstConnection, lastConnection int
+}
+
+// A handler is the object of a subscribe command.
+type handler struct {
+	*command
+	deliveries    []delivery
+	firstDelivery map[*publication]delivery
+	// excusedUntil is the latest moment whose publications a gap notice covers.
+	excusedUntil moment
+	// subscriptionStarts are the moments at which the router granted the subscription, except in
+	// planned moves.
+	subscriptionStarts []moment
+	followsRemoval     bool // see Checker.SubscriptionBegan
+	hasIncompletePast  bool // the notice unreachable has preceded its past events
+	// A handler that is resumed between its early response and its confirmation gets no_start.
+	isEarly, wasResumedEarly bool
+}
+
+// A delivery is one call of a handler.
+type delivery struct {
+	handler            *handler
+	publication        *publication
+	at                 moment
+	isPast, isRetained bool
+}
+
+func (h *handler) isKept() bool { return h.option("keep") != false }
+
+func (h *handler) matches(topic string) bool {
+	switch h.option("match") {
+	case "prefix":
+		return strings.HasPrefix(topic, h.topic())
+	case "wildcard":
+		return slices.EqualFunc(strings.Split(h.topic(), "."), strings.Split(topic, "."), func(want, got string) bool {
+			return want == "" || want == got
+		})
+	}
+	return topic == h.topic()
+}
+
+func (c *Checker) recordDelivery(h *handler, event Fields) {
+	p := c.byNumber[argument(event, 0)]
+	if p == nil || p.topic() != event["topic"] || !h.matches(p.topic()) {
+		c.violate("%s gets an event that was not published to it: %v", h.name, event)
+		return
+	}
+	d := delivery{
+		handler:     h,
+		publication: p,
+		at:          c.now,
+		isPast:      event["past"] == true,
+		isRetained:  event["retained"] == true,
+	}
+	followsLiveEvent := len(h.deliveries) > 0 && !h.deliveries[len(h.deliveries)-1].isPast
+	if d.isPast && (followsLiveEvent || len(h.deliveries) >= integer(h.option("last"))) {
+		c.violate("%s gets the unexpected past event %d", h.name, p.number)
+	}
+	if d.isRetained && h.option("get_retained") != true {
+		c.violate("%s gets the unexpected retained event %d", h.name, p.number)
+	}
+	h.deliveries = append(h.deliveries, d)
+	if !h.has(p) {
+		h.firstDelivery[p] = d
+	}
+	if h.isKept() && !d.isPast {
+		h.client.keptDeliveries = append(h.client.keptDeliveries, d)
+	}
+}
+
+func (h *handler) has(p *publication) bool { return h.firstDelivery[p].at != 0 }
+
+func (c *Checker) duplicates(h *handler) (found []string) {
+	previous := map[*publication]delivery{}
+	for i, d := range h.deliveries {
+		first, isRepeated := previous[d.publication]
+		if isRepeated && c.isOneSequence(first, d) && !c.isCorrection(h, i) {
+			found = append(found, fmt.Sprintf("%s gets the event %d twice", h.name, d.publication.number))
+		}
+		previous[d.publication] = d
+	}
+	return found
+}
+
+// isCorrection reports whether a handler's delivery with the given index is a retained event that
+// replaces another value. The handler has received that value last, or its client has published
+// it, or has received it before the handler started.
+func (c *Checker) isCorrection(h *handler, index int) bool {
+	d := h.deliveries[index]
+	isValue := func(p *publication) bool { return p.option("retain") == true && p.topic() == d.publication.topic() }
+	if !d.isRetained {
+		return false
+	}
+
+	for _, earlier := range slices.Backward(h.deliveries[:index]) {
+		if earlier.publication == d.publication {
+			break
+		}
+		if isValue(earlier.publication) {
+			return true
+		}
+	}
+
+	for _, p := range c.byNumber {
+		if p != nil && p != d.publication && p.client == h.client && isValue(p) && p.option("exclude_me") != false {
+			return true
+		}
+	}
+	return h.correctsEarlierHandlers(index)
+}
+
+// correctsEarlierHandlers reports whether the delivery with the given index repeats the handler's
+// first value of its topic, and the session's last live value was another one. The router cannot
+// tell which of a session's handlers have seen that.
+func (h *handler) correctsEarlierHandlers(index int) bool {
+	d := h.deliveries[index]
+	hasTopic := func(other delivery) bool { return other.publication.topic() == d.publication.topic() }
+
+	first := slices.IndexFunc(h.deliveries, hasTopic)
+	if slices.ContainsFunc(h.deliveries[first+1:index], hasTopic) {
+		return false
+	}
+
+	for _, received := range slices.Backward(h.client.receivedValues) {
+		if hasTopic(received) && received.at < h.deliveries[first].at {
+			return received.publication != d.publication
+		}
+	}
+	return false
+}
+
+// isOneSequence reports whether the guarantees against duplicates and reordering span two
+// deliveries. Without keep they end with the session, except that a planned move preserves them for
+// events that were not retried.
+func (c *Checker) isOneSequence(first, second delivery) bool {
+	h := second.handler
+	p := second.publication
+	// The adapter can print the first delivery after its connection has ended, so the period starts
+	// with the publication.
+	between := period{first.publication.issuedAt, second.at}
+	isRetried := p.firstConnection != p.lastConnection
+	if isRetried {
+		// A session that began after the first attempt gets the retry, and holds it back while the
+		// old one delivers later events.
+		between.from = min(between.from, p.issuedAt)
+	}
+	if !between.containsAny(h.client.sessionChanges) {
+		return true
+	}
+	if h.isKept() {
+		// A subscription that a stalled node cannot confirm starts at that node's last known event,
+		// which can be an earlier one.
+		startsInOutage := slices.ContainsFunc(c.outages, period{h.issuedAt, h.repliedAt}.overlaps)
+		return (!isRetried && !startsInOutage) || c.keepsWithoutPause(first.handler, h)
+	}
+	return c.isUndisturbed(h.client, between) && !isRetried
+}
+
+// keepsWithoutPause reports whether the client had a confirmed kept subscription at all times from
+// one handler to another. Otherwise it has nothing to resume in between, and cannot recognize an
+// older event, like a new client.
+func (c *Checker) keepsWithoutPause(from, to *handler) bool {
+	for keptUntil := from.endedAt; from != to && keptUntil != 0 && keptUntil < to.repliedAt; {
+		i := slices.IndexFunc(c.commands, func(cmd *command) bool {
+			isKept := cmd.op == "sync" || (cmd.handler != nil && cmd.handler.isKept())
+			return isKept && cmd.client == to.client && cmd.isOpenAt(keptUntil)
+		})
+		if i < 0 {
+			return false
+		}
+		keptUntil = c.commands[i].endedAt
+	}
+	return true
+}
+
+// mustPrecede reports whether a handler that gets both publications must get a first.
+func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
+	if a.client != b.client || a.number >= b.number {
+		return false
+	}
+	return a.lastConnection == b.firstConnection || (h.isKept() && a.isOnce())
+}
+
+// reorderings returns a line for each event that follows a later one of its publisher.
+func (c *Checker) reorderings(deliveries []delivery) (found []string) {
+	for i, d := range deliveries {
+		for _, earlier := range slices.Backward(deliveries[:i]) {
+			if c.isOutsideOrder(earlier, d) || fillsIncompletePast(earlier, d) {
+				continue
+			}
+
+			if c.mustPrecede(d.handler, d.publication, earlier.publication) && c.isOneSequence(earlier, d) {
+				found = append(found, fmt.Sprintf("%s gets the event %d after %s got %d",
+					d.handler.name, d.publication.number, earlier.handler.name, earlier.publication.number))
+				break
+			}
+		}
+	}
+	return found
+}
+
+// isOutsideOrder reports whether one of two deliveries is a retained event that has no order with
+// the other. It has one within a handler's topic, unless a fault has come between them.
+func (c *Checker) isOutsideOrder(first, second delivery) bool {
+	if !first.isRetained && !second.isRetained {
+		return false
+	}
+
+	h := second.handler
+	isSameValue := first.handler == h && first.publication.topic() == second.publication.topic()
+	return !isSameValue || !c.isUndisturbed(h.client, period{second.publication.issuedAt, second.at})
+}
+
+// fillsIncompletePast reports whether an ordinary handler gets a live event after a past that was
+// reported as incomplete. The router hides only the events of that past, because an earlier handler
+// may need the others. See "Past and live events" in internal/cluster/pertopic/doc.go.
+func fillsIncompletePast(past, live delivery) bool {
+	h := live.handler
+	return past.isPast && !live.isPast && h.hasIncompletePast && !h.isKept()
+}
+
+func (c *Checker) missingEvents(h *handler) (found []string) {
+	var missing []int
+	var latest *publication
+	for _, p := range c.publications {
+		if !h.matches(p.topic()) {
+			continue
+		}
+		latest = p
+		if !h.has(p) && c.isRequired(h, p) {
+			missing = append(missing, p.number)
+		}
+	}
+	if len(missing) > 0 {
+		found = append(found, fmt.Sprintf("%s lacks the events %v", h.name, missing))
+	}
+	if h.isOpen() && latest != nil && latest.succeeded && !h.has(latest) && latest.issuedAt > h.excusedUntil {
+		isRetained := latest.option("retain") == true && h.option("get_retained") == true
+		if isRetained || (c.faultsEndedAt != 0 && latest.issuedAt > c.faultsEndedAt) {
+			found = append(found, fmt.Sprintf("%s lacks the latest event, %d", h.name, latest.number))
+		}
+	}
+	return found
+}
+
+// isRequired reports whether a publication to a handler's topic has to arrive. That needs evidence
+// that the handler had started before it, and had not ended when it was due.
+func (c *Checker) isRequired(h *handler, p *publication) bool {
+	if !p.succeeded || p.issuedAt <= h.excusedUntil {
+		return false
+	}
+	var active period
+	isConfirmed := func(at moment) bool { return h.succeeded && h.repliedAt < at }
+	// An ordinary subscription reaches the other nodes after its confirmation, unless it has a
+	// barrier. Until then, a pattern gets only the topics that have other subscribers on its node,
+	// so an event is evidence only for its topic.
+	startsEverywhere := h.isKept() || h.option("x_barrier") != nil
+	if isConfirmed(p.issuedAt) && startsEverywhere {
+		active.from = h.issuedAt
+	}
+	if h.isOpen() {
+		active.to = c.now
+	}
+	// An event that was in transit when the subscription was restored is no evidence, because it
+	// was sent for another subscriber.
+	provesRoute := func(d delivery) bool {
+		// the event may have taken the route of a subscriber that has just left
+		if h.followsRemoval && p.issuedAt < d.at {
+			return false
+		}
+		return d.publication.topic() == p.topic() &&
+			!period{d.publication.issuedAt, d.at}.containsAny(h.subscriptionStarts)
+	}
+	for _, d := range h.deliveries {
+		switch other := d.publication; {
+		case d.isRetained:
+		case c.mustPrecede(h, other, p) && d.isPast:
+			active.from = max(active.from, h.issuedAt)
+		case c.mustPrecede(h, other, p) && isConfirmed(other.issuedAt) && (startsEverywhere || provesRoute(d)):
+			active.from = max(active.from, other.issuedAt)
+		case c.mustPrecede(h, p, other) && (active.to == 0 || d.at < active.to):
+			active.to = d.at
+		}
+	}
+	return active.from != 0 && active.to != 0 && (h.isKept() || c.isUndisturbed(h.client, active))
+}
+
+// Deliveries returns the number of events that handlers have got, and how many of them had to
+// arrive.
+func (c *Checker) Deliveries() (all, required int) {
+	for _, cmd := range c.commands {
+		if cmd.handler == nil {
+			continue
+		}
+		for p := range cmd.handler.firstDelivery {
+			all++
+			if c.isRequired(cmd.handler, p) {
+				required++
+			}
+		}
+	}
+	return all, required
+}

@@ -1,0 +1,348 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kleeblatt/chaos/lab/raw"
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// faultLeadIn precedes a fault. It lets the nodes earn the allowance of a healthy peer, without
+	// which gossip would wait less long for the node that is hit.
+	faultLeadIn = 2500 * time.Millisecond
+	// A share of sidesJitter, which the seed selects, follows faultLeadIn. It varies the phase of
+	// the cut against heartbeats and lease renewals.
+	sidesJitter = time.Second
+	// sidesLeadOut is how long the clients run after the heal.
+	sidesLeadOut = 6 * time.Second
+	// probeEvery is the period of each side's calls and events, and of a callee's attempts to
+	// register.
+	probeEvery = 100 * time.Millisecond
+	// requestEvery is the period of each side's new subscriptions and registrations.
+	requestEvery = 250 * time.Millisecond
+	// requestTimeout exceeds the 5 s after which the Raft baselines reject a request, so a client
+	// sees that error.
+	requestTimeout = 6 * time.Second
+
+	ownedProcedure = "scenario.sides.owned"
+	sidesTopic     = "scenario.sides.events"
+	sidesOffered   = "Each side has a callee that tries to own the same procedure, and on another node a caller and a publisher, with 10 " +
+		"requests per second each and a 1 s timeout. Each side also has a subscriber from before the fault. Until 6 s before the heal, " +
+		"each side gets 4 new subscriptions and 4 new registrations per second, with a 6 s timeout"
+)
+
+// The names of the two sides, and of their callees. The first callee owns the procedure before the
+// fault.
+var (
+	sideNames   = [2]string{"owner side", "other side"}
+	calleeNames = [2]string{"first owner", "second owner"}
+)
+
+// layout is a partition, and the places of the clients in it.
+type layout struct {
+	groups [][]int // the nodes that stay connected to each other
+	// on each side, the callee and the subscriber use the first node, and the caller and the
+	// publisher the second
+	sides [2][]int
+}
+
+// A layoutFunc chooses a layout for five nodes. followers are the nodes other than the leader, in
+// random order.
+type layoutFunc func(leader int, followers []int, seed uint64) layout
+
+func ownerInMinority(leader int, followers []int, seed uint64) layout {
+	order := append(slices.Clone(followers), leader)
+	if seed%2 == 1 {
+		order = slices.Insert(slices.Clone(followers), 1, leader)
+	}
+	return layout{groups: [][]int{order[:2], order[2:]}, sides: [2][]int{order[:2], order[2:]}}
+}
+
+func noMajority(leader int, followers []int, seed uint64) layout {
+	order := slices.Insert(slices.Clone(followers), int(seed%5), leader)
+	return layout{groups: [][]int{order[:2], order[2:4], order[4:]}, sides: [2][]int{order[:2], order[2:4]}}
+}
+
+func leaderLost(leader int, followers []int, _ uint64) layout {
+	return layout{groups: [][]int{{leader}, followers}, sides: [2][]int{followers[:2], followers[2:]}}
+}
+
+// sidesRun is a run with one partition, and the same clients on two sides.
+type sidesRun struct {
+	lab     *lab
+	layout  layout
+	leader  int // when the layout was chosen; -1 for a system without one
+	clients []*client.Client
+	senders [2]*client.Client // each side's caller and publisher
+	callees [2]*client.Client
+	revoked [2]chan struct{}
+
+	mu  sync.Mutex
+	log sidesLog
+}
+
+// twoSides returns a scenario that partitions the cluster for the run's duration, and records what
+// clients get. The clients stay on their nodes.
+func twoSides(choose layoutFunc) func(context.Context, *lab) error {
+	return func(ctx context.Context, l *lab) error {
+		if l.cell.For <= requestTimeout {
+			return fmt.Errorf("the fault must last longer than the request timeout of %v", requestTimeout)
+		}
+		leader := l.leader(ctx)
+		if leader < 0 && l.system.Settled != "" {
+			return errors.New("the cluster has no leader before the fault")
+		}
+		first := max(leader, 0) // without a leader, the first node takes its place in the layout
+		random := l.newRand(0)
+		followers := slices.DeleteFunc(random.Perm(l.cell.Nodes), func(i int) bool { return i == first })
+		s := &sidesRun{lab: l, leader: leader, layout: choose(first, followers, l.cell.Seed)}
+		defer s.close()
+		if err := s.open(ctx); err != nil {
+			return err
+		}
+		if leader >= 0 {
+			l.flag("leader on the owner side", slices.Contains(s.layout.sides[0], leader))
+		}
+		if err := s.run(ctx, faultLeadIn+time.Duration(random.Int64N(int64(sidesJitter)))); err != nil {
+			return err
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, row := range s.log.rows() {
+			l.raw.Add(row)
+		}
+		return s.log.check()
+	}
+}
+
+func (s *sidesRun) dial(ctx context.Context, node int, notify func(client.Notice)) (*client.Client, error) {
+	cfg := s.lab.config(node)
+	cfg.NoReconnect = true
+	cfg.Notify = notify
+	cfg.SubscribeBarrierTimeout = barrierTime
+	c, err := client.Dial(ctx, cfg)
+	if err == nil {
+		s.clients = append(s.clients, c)
+	}
+	return c, err
+}
+
+// open connects the long-lived clients, and gives the procedure to its first owner.
+func (s *sidesRun) open(ctx context.Context) error {
+	for side, nodes := range s.layout.sides {
+		s.revoked[side] = make(chan struct{}, 1)
+		callee, err := s.dial(ctx, nodes[0], func(n client.Notice) {
+			if n.Kind == client.Revoked {
+				s.revoked[side] <- struct{}{} // has capacity, because the callee registers again only after receiving
+			}
+		})
+		if err != nil {
+			return err
+		}
+		s.callees[side] = callee
+		if _, err := callee.Subscribe(ctx, sidesTopic, wamp.Exact, func(e client.Event) {
+			s.receive(side, e)
+		}); err != nil {
+			return err
+		}
+		s.senders[side], err = s.dial(ctx, nodes[1], nil)
+		if err != nil {
+			return err
+		}
+	}
+	if err := s.register(ctx, 0); err != nil {
+		return err
+	}
+	for _, caller := range s.senders {
+		if err := task.Retry(ctx, probeEvery, func() error {
+			_, err := caller.Call(ctx, ownedProcedure, client.Payload{}, nil)
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *sidesRun) close() { task.CloseAll(s.clients) }
+
+// run starts the clients, cuts the network and heals it. It returns when the clients have finished.
+func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
+	l := s.lab
+	ctx, cancel := context.WithCancel(ctx)
+	defer l.wg.Wait()
+	defer cancel()
+	l.began = time.Now()
+	healAt := leadIn + l.cell.For
+	end := healAt + sidesLeadOut
+	for side := range s.layout.sides {
+		l.spawn(func() { s.keepRegistering(ctx, side) })
+		l.spawn(func() {
+			l.every(ctx, 0, probeEvery, end, func(tick int) {
+				l.spawn(func() { s.call(ctx, side, tick) })
+				l.spawn(func() { s.publish(ctx, side, tick) })
+			})
+		})
+	}
+	if err := s.fault(ctx, leadIn, "cut", &s.log.cutAt, func() error { return s.cut(ctx) }); err != nil {
+		return err
+	}
+	lastRequest := healAt - requestTimeout
+	for side := range s.layout.sides {
+		l.spawn(func() {
+			l.every(ctx, time.Since(l.began), requestEvery, lastRequest, func(k int) {
+				name := fmt.Sprintf("scenario.sides.new.%d.%d", side, k)
+				l.spawn(func() { s.request(ctx, side, subscribeRequest, name) })
+				l.spawn(func() { s.request(ctx, side, registerRequest, name) })
+			})
+			s.request(ctx, side, contestedRequest, "scenario.sides.contested")
+		})
+	}
+	if err := s.fault(ctx, healAt, "healed", &s.log.healedAt, l.net.Mend); err != nil {
+		return err
+	}
+	if err := l.pauseUntil(ctx, end+attemptTimeout); err != nil {
+		return err
+	}
+	for _, c := range s.clients {
+		if err := c.Err(); err != nil {
+			return fmt.Errorf("a client lost its session: %w", err)
+		}
+	}
+	return nil
+}
+
+// cut partitions the network. It fails if another node has become the leader,
+// because the layout depends on the leader.
+func (s *sidesRun) cut(ctx context.Context) error {
+	if s.lab.leader(ctx) != s.leader {
+		return errors.New("the leader changed before the fault")
+	}
+	return s.lab.net.Cut(s.layout.groups...)
+}
+
+// fault changes the network when that is due, and stores the time at which the change had taken
+// effect.
+func (s *sidesRun) fault(ctx context.Context, due time.Duration, what string, at *float64, change func() error) error {
+	if err := s.lab.pauseUntil(ctx, due); err != nil {
+		return err
+	}
+	if err := change(); err != nil {
+		return err
+	}
+	*at = s.lab.now()
+	s.lab.raw.Add(raw.Row{Kind: raw.Fault, T: *at, What: what, Name: fmt.Sprint(s.layout.groups)})
+	return nil
+}
+
+func (s *sidesRun) register(ctx context.Context, side int) error {
+	_, err := s.callees[side].Register(ctx, ownedProcedure, nil,
+		func(context.Context, *client.Invocation) (client.Payload, error) {
+			return client.Args(calleeNames[side]), nil
+		})
+	return err
+}
+
+// keepRegistering makes a side's callee try to register the procedure whenever it does not own it.
+func (s *sidesRun) keepRegistering(ctx context.Context, side int) {
+	owns := side == 0
+	for task.Pause(ctx, probeEvery) == nil {
+		if !owns && s.register(ctx, side) != nil {
+			continue
+		}
+		if !owns {
+			s.record(probe{side: side, kind: grantNotice, at: s.lab.now(), ok: true})
+		}
+		select {
+		case <-s.revoked[side]:
+			s.record(probe{side: side, kind: revocationNotice, at: s.lab.now(), ok: true})
+			owns = false
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s *sidesRun) record(p probe) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.log.probes = append(s.log.probes, p)
+}
+
+func (s *sidesRun) call(ctx context.Context, side, tick int) {
+	p := probe{side: side, kind: callRequest, tick: tick, at: s.lab.now()}
+	ms, err := timed(ctx, func(ctx context.Context) error {
+		result, err := s.senders[side].Call(ctx, ownedProcedure, client.Payload{}, nil)
+		if err != nil {
+			return err
+		}
+		return result.Payload.Decode(&p.outcome)
+	})
+	p.finish(ms, err)
+	s.record(p)
+}
+
+func (s *sidesRun) publish(ctx context.Context, side, tick int) {
+	s.mu.Lock()
+	s.log.published(side, tick, s.lab.now())
+	s.mu.Unlock()
+	s.senders[side].Publish(ctx, sidesTopic, client.Args(side, tick), nil) // a failure shows as a missing event
+}
+
+func (s *sidesRun) receive(side int, e client.Event) {
+	var from, tick int
+	if e.Payload.Decode(&from, &tick) != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.log.received(from, side, tick, s.lab.now())
+}
+
+// request makes one new subscription or registration. It uses a session of its own, so that no
+// request waits for another.
+func (s *sidesRun) request(ctx context.Context, side int, kind, name string) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	cfg := s.lab.config(s.layout.sides[side][0])
+	cfg.NoReconnect = true
+	c, err := client.Dial(ctx, cfg)
+	p := probe{side: side, kind: kind, at: s.lab.now()}
+	if err == nil {
+		defer c.Close()
+		if kind == subscribeRequest || kind == keepRequest {
+			_, err = c.SubscribeWith(ctx, name, &client.SubscribeOptions{Match: wamp.Exact, Keep: kind == keepRequest},
+				func(client.Event) {})
+		} else {
+			_, err = c.Register(ctx, name, nil, nothing)
+		}
+	}
+	p.finish((s.lab.now()-p.at)*1e3, err)
+	s.record(p)
+	if kind == contestedRequest {
+		<-ctx.Done() // hold the registration, or the other side could get it afterwards
+	}
+}
+
+// finish stores the duration and outcome of the request.
+func (p *probe) finish(ms float64, err error) {
+	p.ms = ms
+	p.ok = err == nil
+	var rejection *client.Error
+	switch {
+	case err == nil:
+	case errors.As(err, &rejection):
+		p.outcome = rejection.URI
+	case errors.Is(err, context.DeadlineExceeded):
+		p.outcome = timeoutOutcome
+	default:
+		p.outcome = err.Error()
+	}
+}

@@ -1,0 +1,68 @@
+package pertopic
+
+import (
+	"cmp"
+	"slices"
+
+	"kleeblatt/internal/route/wire"
+)
+
+// sortOnceStreamEvents sorts the events of each x_once stream by their numbers, by moving each late
+// event before the stream's events with higher numbers. All other events stay in order, so a query
+// with after_publication can miss only a moved event.
+//
+// The timestamps alone can give the wrong order after a failover. A crashed node may have
+// replicated an event but not the preceding one, whose retry then gets a later timestamp. The
+// publisher's next node may also have a clock that is slightly behind.
+func sortOnceStreamEvents(records []wire.HistoryRecord) {
+	if onceStreamEventsAreSorted(records) {
+		return
+	}
+
+	type placed struct {
+		wire.HistoryRecord
+		at int // the record's index, or that of the event that it has to precede
+	}
+
+	all := make([]placed, len(records))
+	inOrder := map[uint64][]placed{} // for each x_once stream, its records that are already in order
+	for i, r := range records {
+		all[i] = placed{r, i}
+		if r.Key.Stream == 0 {
+			continue
+		}
+
+		earlier := inOrder[r.Key.Stream]
+		next, _ := slices.BinarySearchFunc(earlier, r.Key.N, func(p placed, n uint64) int {
+			return cmp.Compare(p.Key.N, n)
+		})
+		if next == len(earlier) {
+			inOrder[r.Key.Stream] = append(earlier, all[i])
+			continue
+		}
+
+		all[i].at = earlier[next].at
+		all[i].Stamp = earlier[next].Stamp
+	}
+
+	slices.SortFunc(all, func(a, b placed) int {
+		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.Key.N, b.Key.N))
+	})
+	for i, p := range all {
+		records[i] = p.HistoryRecord
+	}
+}
+
+func onceStreamEventsAreSorted(records []wire.HistoryRecord) bool {
+	latest := map[uint64]uint64{}
+	for _, r := range records {
+		if r.Key.Stream == 0 {
+			continue
+		}
+		if r.Key.N < latest[r.Key.Stream] {
+			return false
+		}
+		latest[r.Key.Stream] = r.Key.N
+	}
+	return true
+}

@@ -1,0 +1,150 @@
+package wire
+
+import (
+	"cmp"
+	"slices"
+
+	"kleeblatt/internal/route/topics"
+)
+
+// sequenceFlags are the flags whose fields order a publication relative to others.
+const sequenceFlags = FlagInReplayBuffer | FlagOnceStream | FlagRecordedInHistory
+
+// MaxOnceStreamDependencies is the maximum length of OnceStreamPosition.After, which lists the
+// workers that accepted earlier publications of the same x_once stream.
+const MaxOnceStreamDependencies = 3
+
+// Source is one worker of one node incarnation. It numbers its publications.
+type Source struct {
+	Node   uint64 // the random number that identifies the node's incarnation
+	Worker uint8
+}
+
+// OnceStreamDependency records how far an x_once stream got at a worker (Source) that its publisher
+// used earlier. N is the position in the stream of the last publication that this worker accepted,
+// and Number is the worker's own sequence number for that publication.
+type OnceStreamDependency struct {
+	Source
+	Number, N uint64
+}
+
+// OnceStreamPosition places a publication in its publisher's x_once stream.
+type OnceStreamPosition struct {
+	Stream uint64                 // a keyed hash of the publisher's secret stream name
+	N      uint64                 // the publication's number in its stream, starting at 1
+	After  []OnceStreamDependency // the most recent workers that accepted earlier publications of the stream
+	// the highest stream position accepted by workers that are too old to be listed in After
+	Older uint64
+}
+
+// HistoryRecord is a publication in the history of its topic.
+type HistoryRecord struct {
+	Stamp int64          // orders the topic's events; see package pertopic
+	At    int64          // the cluster's wall clock at the publisher's node, in Unix milliseconds
+	ID    uint64         // the publication id
+	Key   PublicationKey // identifies the publication across retries
+	Frame string         // the publication as an encoded frame, with FlagRecordedInHistory set
+}
+
+// HistoryTruncation describes the events that the history of a topic no longer has.
+type HistoryTruncation struct {
+	Truncated bool // a limit has dropped older events
+	// EvictedUpToStamp is the highest HistoryRecord.Stamp of the events that may be missing
+	// although they fit the history's limits, or 0 if none are.
+	EvictedUpToStamp int64
+	// LastDropped lists the latest publication that the history has dropped of each x_once stream.
+	// It may be nil, and is a pointer so that the type stays comparable.
+	LastDropped *[]PublicationKey
+}
+
+// HasDropped reports whether the history has dropped an x_once publication, or a later one of its
+// stream.
+func (t HistoryTruncation) HasDropped(k PublicationKey) bool {
+	return t.LastDropped != nil && slices.ContainsFunc(*t.LastDropped, func(last PublicationKey) bool {
+		return last.Stream == k.Stream && last.N >= k.N
+	})
+}
+
+// PublicationKey is equal for a publication and its retries, and differs for all other
+// publications. The publication id cannot serve this purpose with x_once, because a client can
+// choose the id while the cluster has nodes of release 0.3.
+type PublicationKey struct {
+	Stream uint64 // the hash of the x_once stream, as in OnceStreamPosition.Stream; 0 without x_once
+	N      uint64 // the number in the x_once stream; without x_once, the publication's random id
+}
+
+// Key returns the key of a publication.
+func (f *Frame) Key() PublicationKey {
+	if f.Flags&FlagOnceStream != 0 {
+		return PublicationKey{f.Once.Stream, f.Once.N}
+	}
+	return PublicationKey{N: f.ID}
+}
+
+// Compare orders keys.
+func (k PublicationKey) Compare(other PublicationKey) int {
+	return cmp.Or(cmp.Compare(k.Stream, other.Stream), cmp.Compare(k.N, other.N))
+}
+
+// Source returns the worker that gave the publication its sequence number. The frame must have
+// FlagInReplayBuffer or FlagRecordedInHistory.
+func (f *Frame) Source() Source { return Source{f.Node, f.Worker} }
+
+// AppendWithoutSequenceFields appends the encoded publication without its sequence number, its
+// x_once fields, its date and its version. Retained events and histories store publications in this
+// form, which every protocol version can decode.
+func AppendWithoutSequenceFields(dst []byte, f *Frame) []byte {
+	flags := f.Flags
+	f.Flags &^= sequenceFlags | filterFlags
+	dst = AppendFrame(dst, f)
+	f.Flags = flags
+	return dst
+}
+
+func appendSequenceFields(dst []byte, f *Frame) []byte {
+	if f.Flags&(FlagInReplayBuffer|FlagRecordedInHistory) != 0 {
+		dst = appendUint(dst, f.Node)
+		dst = append(dst, f.Worker)
+		dst = appendUint(dst, f.Number)
+	}
+
+	if o := &f.Once; f.Flags&FlagOnceStream != 0 {
+		dst = appendUint(dst, o.Stream)
+		dst = appendUint(dst, o.N)
+		dst = appendUint(dst, o.Older)
+		dst = append(dst, byte(len(o.After)))
+		for _, d := range o.After {
+			dst = appendUint(dst, d.Node)
+			dst = append(dst, d.Worker)
+			dst = appendUint(dst, d.Number)
+			dst = appendUint(dst, d.N)
+		}
+	}
+	return dst
+}
+
+func (r *Reader) readSequenceFields(f *Frame) {
+	const any = 1<<64 - 1
+	if f.Flags&(FlagInReplayBuffer|FlagRecordedInHistory) != 0 {
+		f.Node = r.ReadUint(any)
+		f.Worker = uint8(r.ReadUint(topics.MaxWorkers - 1))
+		f.Number = r.ReadUint(any)
+	}
+
+	if o := &f.Once; f.Flags&FlagOnceStream != 0 {
+		o.Stream = r.ReadUint(any)
+		o.N = r.ReadUint(any)
+		o.Older = r.ReadUint(any)
+		o.After = o.After[:0]
+		for n := r.ReadUint(MaxOnceStreamDependencies); n > 0; n-- {
+			o.After = append(o.After, OnceStreamDependency{
+				Source{r.ReadUint(any), uint8(r.ReadUint(topics.MaxWorkers - 1))}, r.ReadUint(any), r.ReadUint(any),
+			})
+		}
+	}
+}
+
+// IsEventStoreMessage reports whether a frame is a message between event stores.
+func IsEventStoreMessage(frame []byte) bool {
+	return len(frame) > 1 && Kind(frame[1]) == EventStoreMessage
+}

@@ -1,7 +1,0 @@
-package worker
-
-import "kleeblatt/internal/store/eventstore"
-
-// EventStoreOf returns a worker's event store, which the simulator inspects between two loop
-// iterations.
-func EventStoreOf(w *Worker) *eventstore.Store { return w.eventRecovery.store }

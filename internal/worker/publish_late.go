@@ -1,0 +1,81 @@
+package worker
+
+import (
+	"kleeblatt/broker/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/wamp"
+)
+
+// Ordinary subscribers get the x_once events that a reconnected publisher has overtaken late. But a
+// retained event, and every event of a subscription with x_newest, is a value that replaces the one
+// before. A late value is skipped if its topic has had a newer one.
+
+// valueOrder is the state of that check for the publication that is being delivered.
+type valueOrder struct {
+	// Whether the publication has been recorded for all subscribers, as a retained value and as a
+	// value for x_newest.
+	isRecordedAsRetained, isRecordedForNewest bool
+}
+
+// admit reports whether an ordinary subscriber may get a publication, and then records it as the
+// topic's value.
+func (v *valueOrder) admit(w *Worker, slot uint32, id uint64, f *wire.Frame, node route.NodeSlot) bool {
+	usesNewest := w.sessions.receivers[slot].flags&usesNewestFlag != 0 &&
+		w.newestSubscriptions.bySlot[slot].intervalsBySubscription[id] != 0
+	if !usesNewest && f.Flags&wire.FlagRetain == 0 {
+		return true
+	}
+
+	values := w.eventRecovery.store.NewerValues()
+	arrival := w.fanout.arrival
+	all := eventstore.ValueScope{RetainedOnly: !usesNewest}
+	own := eventstore.ValueScope{RetainedOnly: !usesNewest, Session: w.sessions.sessions[slot].id}
+	isSuperseded := arrival.IsLate() &&
+		(values.HasNewer(all, f, arrival, uint8(node)) || values.HasNewer(own, f, arrival, uint8(node)))
+	if isSuperseded || hasLaterRetainedEvent(w, slot, id, f) {
+		return false
+	}
+
+	isRecorded := &v.isRecordedAsRetained
+	if usesNewest {
+		isRecorded = &v.isRecordedForNewest
+	}
+	switch {
+	case !values.IsRecording():
+		return true
+	case f.Filter.Has != 0:
+		values.Record(w.now, own, f, arrival, uint8(node))
+	case !*isRecorded:
+		*isRecorded = true
+		values.Record(w.now, all, f, arrival, uint8(node))
+	}
+	return true
+}
+
+// hasLaterRetainedEvent reports whether a subscription has begun with a retained event that follows
+// f in its x_once stream. The worker may never have seen that event live.
+func hasLaterRetainedEvent(w *Worker, slot uint32, id uint64, f *wire.Frame) bool {
+	if f.Flags&wire.FlagOnceStream == 0 {
+		return false
+	}
+	s := &w.sessions.sessions[slot]
+	e := s.realm.Retained().Of(wamp.UnsafeString(f.URI)).LatestFor(s.id, s.authID, s.authRole)
+	return e != nil && w.wasReplayed(slot, id, e.ID) && w.eventRecovery.store.FollowsInStream(e.ID, &f.Once)
+}
+
+// versionOf returns the version of a publication with retain. A retry whose publisher has already
+// retained a later value counts as older than that one. Otherwise a client that has got that value
+// in an earlier session would take the retry for news, and go back.
+func (w *Worker) versionOf(f *wire.Frame, realm *route.Realm) uint64 {
+	if f.Flags&wire.FlagOnceStream != 0 && f.Filter.Has == 0 {
+		e := realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
+
+		// A session sends its publications in order, so only another one can have a later value.
+		mayFollow := e != nil && e.Publisher != f.From.Session && e.Filter.Has == 0
+		if mayFollow && w.eventRecovery.store.FollowsInStream(e.ID, &f.Once) {
+			return e.Clock - 1
+		}
+	}
+	return route.NextVersion(w.config.Realms, w.now)
+}
