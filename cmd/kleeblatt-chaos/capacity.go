@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kleeblatt/chaos/bench/capacity"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 )
 
 const capacityUsage = `usage: kleeblatt-chaos capacity mesh|tables|failover [--FLAG VALUE]…
@@ -43,7 +43,7 @@ func runCapacityCommand(ctx context.Context, args []string, out, stderr io.Write
 	if valid := cfg.Scale > 0 && cfg.Scale <= 1; !valid {
 		return usageError("capacity needs a --scale above 0 and at most 1")
 	}
-	return testbed.WithLogDir("", "kleeblatt-capacity", func(dir string) error {
+	return systems.WithLogDir("", "kleeblatt-capacity", func(dir string) error {
 		cfg.Dir = dir
 		return benchmark(ctx, cfg)
 	})

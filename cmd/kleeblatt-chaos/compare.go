@@ -17,15 +17,14 @@ import (
 
 const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
 
-Benchmarks kleeblatt against the null router, a baseline that only forwards messages. Both get the same
+Benchmarks kleeblatt against other routers, and a cluster against one node. All get the same
 workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
 is 1 if any message was lost, duplicated or reordered. If nats-server, centrifugo, bun or kleeblatt-floor is installed, it is measured too.
 A cluster of Centrifugo also needs redis-server.
 
 The parts of docs/internals/performance.md are app, capacity, connections, node, cluster, workers, transports, recovery, latency, rooms,
-overhead, stress, streams and python. The part diagnostics has further experiments for work on the router.
-Its JavaScript row needs Node.js 22 in KLEEBLATT_NODE, and a node_modules directory with autobahn in KLEEBLATT_NODE_MODULES.
+overhead, stress, streams and python.
 The part python runs only in the repository.
 
 With --against, it compares two kleeblatt binaries instead, each with its default number of workers and without the rivals.
@@ -34,7 +33,6 @@ The parts capacity, workers and python are left out.
 
   kleeblatt-chaos compare --parts all --results bin/compare
   kleeblatt-chaos compare --against /tmp/before/kleeblatt --parts app,node,cluster --rounds 7 --duration 1s
-  kleeblatt-chaos compare --parts diagnostics --rows busiest --rounds 1
   kleeblatt-chaos compare --rows 'pairs|calls' --also "mine ws://127.0.0.1:9000/ws ./myrouter --port 9000"
 
 `
@@ -43,7 +41,7 @@ The parts capacity, workers and python are left out.
 // docs/internals/performance.md.
 func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) error {
 	o := compare.Options{Rows: regexp.MustCompile(""), Commit: buildRevision(), Progress: stderr}
-	var format, page string
+	var format string
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
 	flags.IntVar(&o.Rounds, "rounds", 9, "run each workload `N` times with each program")
 	flags.DurationVar(&o.Duration, "duration", 1500*time.Millisecond, "`DURATION` of each run")
@@ -53,15 +51,6 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 			return nil
 		})
 	flags.StringVar(&o.Results, "results", "", "save raw results in `DIR`, and skip the rounds that it already has")
-	flags.BoolVar(&o.Cluster, "cluster", false, "add the part cluster: three nodes against one")
-	flags.BoolVar(&o.Workers, "workers", false, "add the part workers: two workers on two CPUs against one")
-	flags.BoolVar(&o.Ways, "ways", false,
-		"add the part transports: JSON, CBOR, RawSocket, Unix sockets and TLS against MessagePack over WebSocket")
-	flags.BoolVar(&o.Upkeep, "upkeep", false,
-		"add the part overhead: idle nodes, idle sessions, session churn and joining")
-	flags.BoolVar(&o.Real, "real", false,
-		"add the parts stress and diagnostics: reconnect storms, many workers, large tables and JSON documents")
-	flags.BoolVar(&o.NoMain, "no-main", false, "omit the part node: the comparison with the null router")
 	flags.Float64Var(&o.Scale, "scale", 1,
 		"multiply the client and subscription counts of the large experiments by `FACTOR`, for a quick trial")
 	flags.StringVar(&o.Program,
@@ -71,7 +60,6 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 		"use free ports from `PORT` upwards, below 31000 (default: derived from the process id)")
 	flags.StringVar(&format,
 		"o", "text", "output `FORMAT`: text, or json for one line per run (the tables then go to standard error)")
-	flags.StringVar(&page, "page", "", "also replace the matching tables in this Markdown `FILE`")
 	flags.Func("rows", "run only the workloads that match `REGEXP`", func(v string) (err error) {
 		o.Rows, err = regexp.Compile(v)
 		return err
@@ -95,12 +83,8 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 		err = errors.New("--rounds and --duration must be greater than 0")
 	case !(o.Scale > 0 && o.Scale <= 1):
 		err = errors.New("--scale must be greater than 0 and at most 1")
-	case page != "" && (o.Scale != 1 || o.Program != "" || o.Against != ""):
-		err = errors.New("--page needs full-size runs of this commit: remove --scale, --program and --against")
 	case format != "text" && format != "json":
 		err = fmt.Errorf("unknown format -o %s: use text or json", format)
-	case page != "" && o.Rows.String() != "":
-		err = errors.New("--page needs all workloads: remove --rows")
 	}
 	if err != nil {
 		return exitError{exitStatusUsage, err}
@@ -111,11 +95,7 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 		jsonEncoder := json.NewEncoder(out)
 		o.Each = func(r compare.Result) { jsonEncoder.Encode(r) }
 	}
-	var printed strings.Builder
-	noDeliveryErrors, err := compare.Run(ctx, o, io.MultiWriter(tableOutput, &printed))
-	if err == nil && page != "" {
-		err = updateMarkdownTables(page, printed.String())
-	}
+	noDeliveryErrors, err := compare.Run(ctx, o, tableOutput)
 	if err == nil && !noDeliveryErrors {
 		return errReported
 	}
@@ -125,18 +105,4 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 // runLoadGenerator runs the load generator of compareRouters, in a process of its own.
 func runLoadGenerator(ctx context.Context, _ []string, out, _ io.Writer) error {
 	return compare.Generate(ctx, os.Stdin, out)
-}
-
-// updateMarkdownTables updates a Markdown file with new benchmark results. Each table in
-// resultTables replaces the corresponding table in the file.
-func updateMarkdownTables(file, resultTables string) error {
-	page, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	updated, err := compare.WritePage(string(page), resultTables)
-	if err != nil {
-		return fmt.Errorf("%s: %w", file, err)
-	}
-	return os.WriteFile(file, []byte(updated), 0o644)
 }

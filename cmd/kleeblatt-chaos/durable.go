@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kleeblatt/chaos/faults/durability"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 )
 
 const durableUsage = `usage: kleeblatt-chaos durable kill|damage|startup|speed [--FLAG VALUE]…
@@ -56,7 +56,7 @@ func runDurabilityTest(ctx context.Context, args []string, out, stderr io.Writer
 		return usageError("durable %s needs %d to %d nodes and at least one round",
 			name, test.minNodes, durability.MaxNodes)
 	}
-	return testbed.WithLogDir(*parent, "kleeblatt-durable", func(dir string) error {
+	return systems.WithLogDir(*parent, "kleeblatt-durable", func(dir string) error {
 		cfg.Dir = dir
 		return test.run(ctx, cfg)
 	})

@@ -12,8 +12,8 @@ import (
 
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -79,7 +79,7 @@ func BenchmarkFailover(ctx context.Context, cfg Config) error {
 	}
 	defer r.nodes.Kill()
 	for node := range failoverNodes {
-		if err := testbed.AwaitMetric(ctx, r.nodes.Cluster, node, reachablePeersMetric, func(n float64) bool {
+		if err := systems.AwaitMetric(ctx, r.nodes.Cluster, node, reachablePeersMetric, func(n float64) bool {
 			return n == failoverNodes-1
 		}); err != nil {
 			return err

@@ -11,7 +11,6 @@ import (
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -73,7 +72,7 @@ type mesh struct{ groups []*systems.Cluster }
 
 // startGroup starts further nodes, which join the first one.
 func (m *mesh) startGroup(ctx context.Context, cfg Config) error {
-	system, err := testbed.Find("kleeblatt", cfg.Binary)
+	system, err := systems.Find("kleeblatt", cfg.Binary)
 	if err != nil {
 		return err
 	}
@@ -83,7 +82,7 @@ func (m *mesh) startGroup(ctx context.Context, cfg Config) error {
 	if len(m.groups) > 0 {
 		flags = []string{"--join", m.groups[0].Fill(0, "{host}:{gossip}")}
 	}
-	group, err := testbed.Start(ctx, testbed.Config{
+	group, err := systems.Launch(ctx, systems.Config{
 		System: system, Nodes: max(1, int(nodesPerGroup*cfg.Scale)), Flags: flags,
 		Dir: filepath.Join(cfg.Dir, name), FirstPort: firstMeshPort + len(m.groups)*portsPerGroup,
 	})
@@ -116,7 +115,7 @@ func (m *mesh) awaitLinks(ctx context.Context) (changes float64, err error) {
 	peers := float64(m.size() - 1)
 	for _, group := range m.groups {
 		for node := range group.URLs {
-			err := testbed.Await(ctx, group, pollInterval, func() error {
+			err := systems.Await(ctx, group, pollInterval, func() error {
 				page, err := group.Get(ctx, node, group.System.Metrics)
 				if err != nil {
 					return err

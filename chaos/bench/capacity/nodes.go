@@ -9,7 +9,6 @@ import (
 
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -52,7 +51,7 @@ func (c *Config) startNodes(
 	flags ...string,
 ) (nodeProcesses, error) {
 	files["admin.token"] = adminToken
-	started, err := testbed.Start(ctx, testbed.Config{
+	started, err := systems.Launch(ctx, systems.Config{
 		Binary: c.Binary, Nodes: count, Dir: c.Dir, Settings: settings, Files: files,
 		Flags: append([]string{"--admin-token-file", "{dir}/admin.token", "--same-host", "tcp"}, flags...),
 	})

@@ -8,8 +8,8 @@ import (
 	"runtime/debug"
 	"time"
 
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -97,7 +97,7 @@ func (r *tablesRun) generatePeers(ctx context.Context) (err error) {
 // awaitClusterJoin waits until the node routes to all peers, and reports its memory.
 func (r *tablesRun) awaitClusterJoin(ctx context.Context) error {
 	began := time.Now()
-	if err := testbed.AwaitMetric(ctx, r.node.Cluster, 0, reachablePeersMetric, func(n float64) bool {
+	if err := systems.AwaitMetric(ctx, r.node.Cluster, 0, reachablePeersMetric, func(n float64) bool {
 		return n == generatedPeerCount
 	}); err != nil {
 		return err
@@ -125,7 +125,7 @@ func (r *tablesRun) printMemoryUsage(ctx context.Context) error {
 func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 	failingPeer := r.peers[len(r.peers)-1]
 	awaitPeers := func(want float64) error {
-		return testbed.AwaitMetric(ctx, r.node.Cluster, 0, reachablePeersMetric, func(n float64) bool {
+		return systems.AwaitMetric(ctx, r.node.Cluster, 0, reachablePeersMetric, func(n float64) bool {
 			return n == want
 		})
 	}
@@ -158,7 +158,7 @@ func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 		failingPeer.swim.Shutdown()
 		maxKeptTopics := float64((generatedPeerCount-1)*r.peerSessionCount) +
 			keptTopicExpiryWait.Seconds()*sessionChurnPerSecond
-		return cmp.Or(task.Pause(ctx, keptTopicExpiryWait), testbed.AwaitMetric(ctx, r.node.Cluster, 0,
+		return cmp.Or(task.Pause(ctx, keptTopicExpiryWait), systems.AwaitMetric(ctx, r.node.Cluster, 0,
 			"kleeblatt_kept_topics", func(n float64) bool { return n <= maxKeptTopics }))
 	})
 }

@@ -14,7 +14,6 @@ import (
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 // The names of servers in the results. That of Centrifugo continues with its version.
@@ -111,7 +110,7 @@ func (s *appServer) start(ctx context.Context, r *run) (err error) {
 		}
 		s.config.Redis = s.broker.URLs[0]
 	} else if s.shape.nodes > 1 && s.config.Server == app.Kleeblatt {
-		await = testbed.AwaitMesh
+		await = systems.AwaitMesh
 	}
 
 	s.system.Files = map[string]string{"app.yaml": s.config.ServerSettings()}
@@ -129,7 +128,7 @@ func (s *appServer) start(ctx context.Context, r *run) (err error) {
 
 // awaitListener waits until the first node accepts TCP connections.
 func awaitListener(ctx context.Context, c *systems.Cluster) error {
-	return testbed.Await(ctx, c, 20*time.Millisecond, func() error {
+	return systems.Await(ctx, c, 20*time.Millisecond, func() error {
 		conn, err := net.Dial("tcp", c.URLs[0])
 		if err != nil {
 			return err
@@ -164,7 +163,7 @@ func (s *appServer) runStep(ctx context.Context, step app.Step) (report app.Repo
 	used, err := cpuTimeDuring(pids, func() (err error) {
 		s.generator.steps.Encode(step) // a failure shows in the next report
 		report, err = s.generator.nextReport()
-		return cmp.Or(err, task.Pause(ctx, tail), testbed.CheckRunning(s.cluster))
+		return cmp.Or(err, task.Pause(ctx, tail), systems.CheckRunning(s.cluster))
 	})
 	return report, used.Seconds(), err
 }
@@ -174,7 +173,7 @@ func (s *appServer) runStep(ctx context.Context, step app.Step) (report app.Repo
 func (s *appServer) memory(ctx context.Context) (resident, charged float64, err error) {
 	sizes, err := readEach(s.cluster.PIDs(), func(pid int) (float64, error) { return process(pid).memory("RssAnon") })
 	if err == nil && s.config.Server == app.Kleeblatt {
-		charged, err = testbed.Metric(ctx, s.cluster, 0, `kleeblatt_budget_used_bytes{limit="limits.tables_total"}`)
+		charged, err = systems.Metric(ctx, s.cluster, 0, `kleeblatt_budget_used_bytes{limit="limits.tables_total"}`)
 	}
 	return stats.Sum(sizes) / float64(s.shape.nodes), charged, err
 }
@@ -184,6 +183,6 @@ func (s *appServer) workers(ctx context.Context) (int, error) {
 	if s.config.Server != app.Kleeblatt {
 		return 0, nil
 	}
-	loops, err := testbed.Series(ctx, s.cluster, 0, "kleeblatt_loop_busy_seconds_total")
+	loops, err := systems.Series(ctx, s.cluster, 0, "kleeblatt_loop_busy_seconds_total")
 	return len(loops), err
 }

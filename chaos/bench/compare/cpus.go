@@ -7,8 +7,10 @@ import (
 	"runtime"
 
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
+
+// manyLoops is the number of workers of a node in the measurements about large machines.
+const manyLoops = 8
 
 // allotment is what the nodes of a server may use. They share the machine's first CPUs, and each
 // has a number of threads, which for kleeblatt is also the number of workers. With the zero value,
@@ -41,7 +43,7 @@ func (r *run) network(a allotment) systems.Net {
 		environment = append(environment, fmt.Sprint("GOMAXPROCS=", a.threads))
 	}
 
-	return testbed.Editing(systems.Pinned(cpuList), func(_ int, cmd *exec.Cmd) {
+	return systems.Editing(systems.Pinned(cpuList), func(_ int, cmd *exec.Cmd) {
 		cmd.Dir = ""
 		cmd.Env = environment
 	})

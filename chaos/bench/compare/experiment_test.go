@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client/bench"
-	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 )
 
@@ -63,15 +62,6 @@ func TestInterruptedPartResumesOnlyAtTheSameCommit(t *testing.T) {
 	}
 }
 
-func TestJavaScriptRowWithoutNodeIsNotMeasured(t *testing.T) {
-	t.Setenv("KLEEBLATT_NODE", "")
-	out, err := runRounds(t.Context(),
-		"", "a", experiment{figures: []figure{{what: "row"}}, measure: (*trial).javaScript})
-	if err != nil || out != "" {
-		t.Errorf("without Node.js, want no error and no row, got error %v and:\n%s", err, out)
-	}
-}
-
 func TestSequenceCheckRejectsOtherEvents(t *testing.T) {
 	for _, s := range []wamp.Serializer{wamp.JSON, wamp.MsgPack} {
 		payload := bench.OrdersPayload(s, fmt.Sprintf(idFormat, 10), rows1KB).Raw
@@ -84,23 +74,7 @@ func TestSequenceCheckRejectsOtherEvents(t *testing.T) {
 }
 
 func TestDocumentsHaveTheirStatedSize(t *testing.T) {
-	for rows, want := range map[int]float64{rows1KB: 1e3, rows10KB: 10e3, rows100KB: 100e3} {
-		if got := float64(len(bench.OrdersPayload(wamp.JSON, "", rows).Raw)); got < 0.95*want || got > 1.1*want {
-			t.Errorf("%d rows have %.0f bytes, want about %.0f", rows, got, want)
-		}
-	}
-}
-
-func TestLoopShares(t *testing.T) {
-	const text = `# TYPE busy counter
-busy{loop="0"} 7.5
-busy{loop="1"} 3e0
-busy_other 9
-`
-	if got := shares([]float64{1.5, 1}, scrape.Values(text, "busy")); !slices.Equal(got, []float64{75, 25}) {
-		t.Errorf("the shares of the two loops are %v, want [75 25]", got)
-	}
-	if got := scrape.Values(text, `busy{loop="1"}`); !slices.Equal(got, []float64{3}) {
-		t.Errorf("scraping the series of loop 1 gave %v, want [3]", got)
+	if got := len(bench.OrdersPayload(wamp.JSON, "", rows1KB).Raw); got < 950 || got > 1100 {
+		t.Errorf("%d rows have %d bytes, want about 1,000", rows1KB, got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 )
 
 // The benchmarks in this file are programs of their own. Their figures are read from their output,
@@ -47,7 +47,7 @@ var streamExperiments = []experiment{
 // streams returns the experiment for a stream benchmark. pattern has one group for each figure.
 func streams(name string, rounds int, pattern string, figures ...figure) experiment {
 	measure := func(t *trial, ctx context.Context) ([]float64, error) {
-		program, err := testbed.Find("single", t.Program)
+		program, err := systems.Find("single", t.Program)
 		if err != nil {
 			return nil, err
 		}
@@ -85,7 +85,7 @@ func (r *run) measurePython(ctx context.Context) error {
 		return nil
 	}
 	return r.runTrial(ctx, pythonName, 1, func(t *trial, ctx context.Context) ([]float64, error) {
-		program, err := testbed.Find("single", t.Program)
+		program, err := systems.Find("single", t.Program)
 		if err != nil {
 			return nil, err
 		}

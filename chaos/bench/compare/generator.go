@@ -57,7 +57,7 @@ func Generate(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	cfg := bench.Config{
 		Flow: l.Flow, Client: client.Config{URLs: l.URLs, Realm: l.Realm, Serializer: l.Serializer},
-		ReceiverURLs: l.ReceiverURLs, ReceiverSerializer: l.ReceiverSerializer, PIDs: l.PIDs,
+		ReceiverURLs: l.ReceiverURLs, PIDs: l.PIDs,
 		Duration: l.Duration, Warmup: warmup, Rate: l.Rate,
 		Senders: l.Senders, Receivers: l.Receivers, Topics: l.Topics, InFlight: l.InFlight,
 		Sessions: l.Sessions, Concurrency: cmp.Or(l.Concurrency, 16),

@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/wamp"
 )
 
@@ -46,18 +46,18 @@ func (t *trial) largePeer(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	heap := func() (float64, error) { return testbed.Metric(ctx, c.Cluster, 1, "go_memstats_alloc_bytes") }
+	heap := func() (float64, error) { return systems.Metric(ctx, c.Cluster, 1, "go_memstats_alloc_bytes") }
 	n := t.scaled(largeTable)
 	grown, err := c.process(1).grownBy(ctx, heap, func() error { return c.fillTable(ctx, 1, n) })
 	if err != nil {
 		return nil, err
 	}
-	size, err := testbed.Metric(ctx, c.Cluster, 1, tableBytes)
+	size, err := systems.Metric(ctx, c.Cluster, 1, tableBytes)
 	if err != nil {
 		return nil, err
 	}
 	await := func(metric string, reached func(float64) bool) error {
-		if err := testbed.AwaitMetric(ctx, c.Cluster, 0, metric, reached); err != nil {
+		if err := systems.AwaitMetric(ctx, c.Cluster, 0, metric, reached); err != nil {
 			return err
 		}
 		return c.process(0).awaitIdle(ctx)

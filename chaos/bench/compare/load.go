@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The number of table rows in a [bench.OrdersPayload] of 1 KB and of 10 KB.
-const rows1KB, rows10KB = 5, 48
+// rows1KB is the number of table rows in a [bench.OrdersPayload] of 1 KB.
+const rows1KB = 5
 
 // load is the input of the generator process. Except for CA, Rooms, App and Lockstep, its fields
 // are those of [bench.Config].
@@ -23,7 +23,7 @@ type load struct {
 	Payload, TableRows                   int
 	Acknowledge, Keep, Once              bool
 	Rate                                 float64
-	Serializer, ReceiverSerializer       wamp.Serializer
+	Serializer                           wamp.Serializer
 	Duration                             time.Duration    // 0: that of the run's options
 	Rooms                                *rooms.Config    // if set, the other fields are unused
 	App                                  *app.Config      // likewise
@@ -85,9 +85,5 @@ func (p startedProgram) aim(w *row) load {
 	l.Keep = l.Keep || p.keep
 	l.Once = p.once
 	l.Serializer = cmp.Or(l.Serializer, p.serializer, wamp.MsgPack)
-	if p.system == nullSystem { // it supports only MessagePack, and does not read the payload
-		l.Serializer = wamp.MsgPack
-		l.ReceiverSerializer = 0
-	}
 	return l
 }

@@ -8,8 +8,7 @@ import (
 	"kleeblatt/internal/testing/systems"
 )
 
-// The systems that some workloads treat differently.
-const natsSystem, nullSystem = "nats", "null"
+const natsSystem = "nats"
 
 // installedNATS returns a standalone nats-server, or nil if none is installed.
 func installedNATS(withTLS bool) *systems.System {

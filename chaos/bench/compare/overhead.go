@@ -28,8 +28,7 @@ const (
 	subscribeWindow = 256
 	perHolder       = 50_000
 
-	tableTopics   = 200_000
-	tablePatterns = 150_000
+	tableTopics = 200_000
 )
 
 // idleNodes measures the CPU use of a node in a cluster without clients, in percent.
@@ -143,33 +142,6 @@ func (t *trial) joinTime(ctx context.Context) ([]float64, error) {
 		err = more.Ready(ctx, len(c.URLs))
 	}
 	return []float64{time.Since(began).Seconds()}, err
-}
-
-// manyPatterns measures the throughput of a node with many pattern subscriptions, relative to a
-// node with none.
-func (t *trial) manyPatterns(ctx context.Context) ([]float64, error) {
-	large, err := t.launch(ctx, setup{name: "large table"})
-	if err != nil {
-		return nil, err
-	}
-	empty, err := t.launch(ctx, setup{name: "empty table"})
-	if err != nil {
-		return nil, err
-	}
-	holders, err := subscribeMany(ctx, large.Cluster, t.scaled(tablePatterns), func(i int) (string, wamp.Match) {
-		if i%2 == 0 {
-			return fmt.Sprintf("compare.pattern.%d.", i), wamp.Prefix
-		}
-		return fmt.Sprintf("compare..%d", i), wamp.Wildcard
-	})
-	defer leave(holders)
-	if err == nil {
-		err = task.Pause(ctx, idleSettle) // the node releases the memory that subscribing took
-	}
-	if err != nil {
-		return nil, err
-	}
-	return t.relative(ctx, large, empty, fanOut)
 }
 
 func opener(urls []string, realm string) (*client.BareSessionOpener, error) {

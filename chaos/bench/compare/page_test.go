@@ -12,20 +12,6 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// WritePage replaces the tables and the summary, and leaves the rest of the page unchanged.
-func TestPageTakesFigures(t *testing.T) {
-	page := "# Title\n\nWords.\n\n| what | a | b | ratio |\n| --- | --- | --- | --- |\n| x | 1 | 2 | 0.50 |\n\nMessages per second of something.\nOld.\n\nMore words.\n"
-	got, err := WritePage(page,
-		"| what | a | b | ratio | c |\n| --- |\n| x | 3 | 4 | 0.75 | 5 |\n\nMessages per second of something.\nNew.\n")
-	want := "# Title\n\nWords.\n\n| what | a | b | ratio | c |\n| --- |\n| x | 3 | 4 | 0.75 | 5 |\n\nMessages per second of something.\nNew.\n\nMore words.\n"
-	if err != nil || got != want {
-		t.Errorf("writing new figures gave error %v and the page\n%s\nwant\n%s", err, got, want)
-	}
-	if _, err := WritePage(page, "| what | a | c | ratio |\n"); err == nil || !strings.Contains(err.Error(), "a | c") {
-		t.Errorf("a table without a place: %v", err)
-	}
-}
-
 // TestPagesMatchResults checks the generated tables of the manual against the raw results. -rewrite
 // updates them.
 func TestPagesMatchResults(t *testing.T) {
@@ -136,18 +122,4 @@ func workersNote(app *journal) string {
 		note += ", so **eight workers lacked real CPUs**"
 	}
 	return note + "."
-}
-
-// TestSectionKeepsOtherSummaries: rewriting one table leaves the commit of the others as it is.
-func TestSectionKeepsOtherSummaries(t *testing.T) {
-	section := func(program, commit string) string {
-		return "| what | " + program + " | b | ratio |\n\n" + summaryStart + commit + ".\n\n"
-	}
-	got, err := WritePage(section("x", "old")+section("y", "old")+section("z", "old"), section("y", "new"))
-	if want := section("x", "old") + section("y", "new") + section("z", "old"); err != nil || got+"\n" != want {
-		t.Errorf("rewriting one section gave error %v and the page\n%s\nwant\n%s", err, got, want)
-	}
-	if _, err := WritePage("| what | y | b | ratio |\n\nWords.\n", section("y", "new")); err == nil {
-		t.Error("a summary has replaced another paragraph")
-	}
 }

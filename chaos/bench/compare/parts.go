@@ -21,7 +21,7 @@ var pageParts = []part{
 	{appName, (*run).measureApp, appTables, appContests()},
 	{capacityName, (*run).measureCapacity, capacityTables, nil},
 	{connectionsName, (*run).measureConnections, connectionsTable, connectionsContests()},
-	againstNull.part("node"),
+	againstRivals.part("node"),
 	againstOneNode.part("cluster"),
 	{"workers", againstOneWorker.measure, againstOneWorker.text, nil},
 	againstMsgPack.part("transports"),
@@ -34,16 +34,10 @@ var pageParts = []part{
 	{pythonName, (*run).measurePython, pythonTable, nil},
 }
 
-// diagnostics are for work on the router, and are not published.
-var diagnostics = experimentPart("diagnostics", "diagnostic", diagnosticExperiments)
-
 // selectedParts returns the parts that the options ask for.
 func (o *Options) selectedParts() ([]part, error) {
-	wanted := map[string]bool{
-		"node": !o.NoMain && len(o.Parts) == 0, "cluster": o.Cluster, "workers": o.Workers, "transports": o.Ways,
-		"overhead": o.Upkeep, "stress": o.Real, diagnostics.name: o.Real,
-	}
-	parts := slices.Concat(pageParts, []part{diagnostics})
+	wanted := map[string]bool{"node": len(o.Parts) == 0}
+	parts := slices.Clone(pageParts)
 	var names []string
 	for _, p := range parts {
 		names = append(names, p.name)

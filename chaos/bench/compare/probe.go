@@ -5,11 +5,7 @@ import (
 	"context"
 	"time"
 
-	"kleeblatt/chaos/lab/bare"
-	"kleeblatt/internal/client"
-	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wamp/codec"
 )
 
 // probePause is the time between two events of the probe.
@@ -48,28 +44,4 @@ func (p process) longestDelay(probe *stream, f func() error) (float64, error) {
 		case <-time.After(probePause):
 		}
 	}
-}
-
-// longestInterval calls start and receives n events. It returns the most CPU time that the process
-// used between two of them, or before the first.
-func (p process) longestInterval(
-	start func() error,
-	subscriber *client.BareSession,
-	n int,
-) (longest time.Duration, err error) {
-	previous, err := procfs.CPUTime(int(p))
-	if err == nil {
-		err = start()
-	}
-	var m codec.Message
-	for ; n > 0 && err == nil; n-- {
-		if err := bare.Expect(subscriber, wamp.Event, &m); err != nil {
-			return 0, err
-		}
-		var now time.Duration
-		now, err = procfs.CPUTime(int(p))
-		longest = max(longest, now-previous)
-		previous = now
-	}
-	return longest, err
 }

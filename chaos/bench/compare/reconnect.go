@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -50,7 +50,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 	alarmed := make([]float64, len(c.URLs))
 	for node := range alarmed {
 		background.Go(func() {
-			if testbed.AwaitMetric(storm, c.Cluster, node, `kleeblatt_alarm{name="partition"}`, func(n float64) bool {
+			if systems.AwaitMetric(storm, c.Cluster, node, `kleeblatt_alarm{name="partition"}`, func(n float64) bool {
 				return n > 0
 			}) == nil {
 				alarmed[node] = 1
@@ -61,12 +61,12 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 	n := t.scaled(5000)
 	var sessions []float64
 	var took time.Duration
-	if err = testbed.AwaitMetric(storm, c.Cluster, 1, "kleeblatt_realm_calls_total", func(n float64) bool {
+	if err = systems.AwaitMetric(storm, c.Cluster, 1, "kleeblatt_realm_calls_total", func(n float64) bool {
 		return n > stormCallRate/5
 	}); err == nil {
 		took = t.joinAtOnce(ctx, c, n)
 		task.Pause(ctx, stormAftermath)
-		sessions, err = testbed.Series(ctx, c.Cluster, 0, "kleeblatt_sessions")
+		sessions, err = systems.Series(ctx, c.Cluster, 0, "kleeblatt_sessions")
 	}
 	stop()
 	background.Wait()

@@ -19,7 +19,6 @@ import (
 	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -42,17 +41,11 @@ type Options struct {
 	Rows     *regexp.Regexp    // selects the rows
 	Parts    []string          // the names of the parts, or "all" for those of docs/internals/performance.md; nil: node
 	Results  string            // the directory for raw results, from which a later run resumes; "": none
-	Cluster  bool              // adds the part cluster
-	Workers  bool              // adds the part workers
-	Ways     bool              // adds the part transports
-	Upkeep   bool              // adds the part overhead
-	Real     bool              // adds the parts stress and diagnostics
-	NoMain   bool              // omits the part node, unless Parts has it
 	Scale    float64           // multiplies the client and subscription counts of the experiments and rooms; 0: 1
 	Program  string            // path of the kleeblatt to measure; "": the one beside this program, or on PATH
 	Against  string            // path of a kleeblatt to compare Program with, instead of the rivals; "": none
 	Port     int               // the first port to use; 0: derived from the process id
-	Also     []*systems.System // routers beside the null router; nil: none
+	Also     []*systems.System // further routers for the part node; nil: none
 	Commit   string            // the commit of the measured binary
 	Each     func(Result)      // is called after each run; may be nil
 	Progress io.Writer         // receives progress messages
@@ -95,7 +88,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) 
 	case runtime.NumCPU() < 2:
 		return false, errors.New("compare requires two CPUs: one for the routers and one for the load generator")
 	}
-	chaos, err := testbed.Find(nullSystem, "")
+	self, err := os.Executable()
 	if err != nil {
 		return false, err
 	}
@@ -109,7 +102,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) 
 		if o.Against != "" {
 			p = contestPart(p)
 		}
-		r := &run{Options: o, home: home, generator: chaos.Path()}
+		r := &run{Options: o, home: home, generator: self}
 		if err := r.runPart(ctx, p, out); err != nil {
 			return false, err
 		}
@@ -204,8 +197,8 @@ func (r *run) measureRound(ctx context.Context, round int, w *row, programs []st
 	return r.saveResults()
 }
 
-// startAll starts the programs of a table. With withTLS, those that support TLS serve their clients
-// over it. The caller stops the returned programs, also after an error.
+// startAll starts the programs of a table. With withTLS, they serve their clients over TLS. The
+// caller stops the returned programs, also after an error.
 func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []startedProgram, err error) {
 	start := func(s *systems.System, p program) error {
 		c, err := r.start(ctx, s, p.nodes, p.cpus)
@@ -217,7 +210,7 @@ func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []s
 		if err != nil {
 			return running, err
 		}
-		if withTLS && p.system != nullSystem {
+		if withTLS {
 			p.listen = secure
 			p.url = secure
 		}
@@ -279,7 +272,7 @@ func (r *run) startIn(
 	if err != nil {
 		return &systems.Cluster{}, err
 	}
-	c, err := testbed.Start(ctx, testbed.Config{
+	c, err := systems.Launch(ctx, systems.Config{
 		System: s, Nodes: nodes, Dir: dir, Net: at, FirstPort: r.Port, Await: await,
 		Timeout: startTime * time.Duration(1+nodes/startNodes),
 	})

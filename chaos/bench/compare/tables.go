@@ -75,9 +75,9 @@ var (
 	overTLS = program{name: "TLS", system: "single", nodes: 1, cpus: 1, listen: secure, url: secure}
 )
 
-var againstNull = table{
+var againstRivals = table{
 	hasRivals: true,
-	programs:  []program{oneNode, {name: "null router", system: nullSystem, nodes: 1, cpus: 1}},
+	programs:  []program{oneNode},
 	rows: []row{
 		fanOutRow,
 		{what: "1 publisher, 1000 subscribers, 16 in flight", load: subscribers(1000, 16)},

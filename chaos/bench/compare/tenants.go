@@ -32,18 +32,6 @@ func (t *trial) tenantStart(ctx context.Context, users int) (peak float64, took 
 	return peak, took, err
 }
 
-// tenantGrowth measures the memory per user with 6,000 users, relative to that with 1,500.
-func (t *trial) tenantGrowth(ctx context.Context) (_ []float64, err error) {
-	var peak [3]float64
-	for i, users := range []int{0, t.scaled(1500), 4 * t.scaled(1500)} {
-		peak[i], _, err = t.tenantStart(ctx, users)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return []float64{(peak[2] - peak[0]) / (peak[1] - peak[0]) / 4}, nil
-}
-
 // manyTenants measures the peak memory in MB and the startup time with 10,000 users.
 func (t *trial) manyTenants(ctx context.Context) ([]float64, error) {
 	peak, took, err := t.tenantStart(ctx, t.scaled(10_000))

@@ -38,7 +38,7 @@ type rowCells func(throughputs func(program string) map[int]float64) []string
 // and the first one's ratio to it.
 func (t *table) absoluteColumns(results []Result) ([]string, rowCells) {
 	first := t.programs[0].name
-	others := []string{t.programs[1].name}
+	var others []string
 	for _, r := range results {
 		if r.Round > 0 && r.Program != first && !slices.Contains(others, r.Program) {
 			others = append(others, r.Program)
@@ -186,9 +186,6 @@ func short(v float64) string {
 	return fmt.Sprintf("%.*f%s", decimals, v, unit)
 }
 
-// summaryStart begins the paragraph that follows each table.
-const summaryStart = "Measured at commit "
-
 // summary states the conditions of the results, and lists the runs that failed.
 func (j *journal) summary() string {
 	var lost, duplicated, reordered uint64
@@ -205,7 +202,7 @@ func (j *journal) summary() string {
 		}
 	}
 	m := j.Machine
-	return fmt.Sprintf(summaryStart+"%s, on %d CPUs (%s) with Linux %s and %s.\n"+
+	return fmt.Sprintf("Measured at commit %s, on %d CPUs (%s) with Linux %s and %s.\n"+
 		"Rounds: %d, with loads of %g s, unless noted. Lost: %d, duplicated: %d, out of order: %d. Failed: %d of %d results.\n%s",
 		j.Commit, m.Processors, m.Model, m.Kernel, m.Go,
 		j.Rounds, j.Seconds, lost, duplicated, reordered, len(failures), len(j.results), strings.Join(failures, ""))

@@ -3,8 +3,6 @@ package compare
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,7 +10,6 @@ import (
 	"slices"
 
 	"kleeblatt/chaos/eval/scenario"
-	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/systems"
 )
 
@@ -44,7 +41,6 @@ func (t *trial) cleanUp() {
 type setup struct {
 	name           string
 	nodes, workers int
-	linkTLS        bool
 	clientTLS      func() (cert, key string) // if set, nodes also listen at secure, with this certificate
 	flags          []string
 	files          map[string]string
@@ -76,9 +72,6 @@ func (t *trial) launch(ctx context.Context, u setup) (startedProgram, error) {
 		s.Command = append(s.Command, "--listen", secure)
 		addCertificate(s, "--cert", cert, "--key", key)
 	}
-	if u.linkTLS {
-		addLinkCertificates(s, nodes)
-	}
 	maps.Copy(s.Files, u.files)
 	await := scenario.Complete
 	if nodes > startNodes {
@@ -92,46 +85,4 @@ func (t *trial) launch(ctx context.Context, u setup) (startedProgram, error) {
 		await)
 	t.own(c)
 	return startedProgram{c, &program{}}, err
-}
-
-// addLinkCertificates makes the links of a system use mutual TLS.
-func addLinkCertificates(s *systems.System, nodes int) {
-	ca := certs.New(x509.Certificate{
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageCertSign,
-		Subject:               pkix.Name{CommonName: "links"},
-	}, nil)
-	s.Files["ca.pem"], _ = ca.PEM()
-	for i := range nodes {
-		name := fmt.Sprint("n", i)
-		s.Files[name+".pem"], s.Files[name+".key"] = certs.New(
-			x509.Certificate{DNSNames: []string{name}, Subject: pkix.Name{CommonName: name}}, ca).PEM()
-	}
-	s.Command = append(s.Command,
-		"--link-ca", "{dir}/ca.pem", "--link-cert", "{dir}/n{i}.pem", "--link-key", "{dir}/n{i}.key")
-}
-
-// throughput runs a load and returns its messages per CPU second of the router. It fails unless
-// every message arrived exactly once and in order.
-func (t *trial) throughput(ctx context.Context, c startedProgram, l load) (float64, error) {
-	result, err := t.measure(ctx, t.round, &row{what: t.what, load: l, across: true}, c)
-	switch {
-	case err != nil:
-		return 0, err
-	case result.Error != "":
-		return 0, errLoadFailed
-	}
-	return perSecond(result.Report), nil
-}
-
-// relative runs a load against two programs, and returns the throughput of the first relative to
-// the second.
-func (t *trial) relative(ctx context.Context, a, b startedProgram, l load) ([]float64, error) {
-	first, err := t.throughput(ctx, a, l)
-	if err != nil {
-		return nil, err
-	}
-	second, err := t.throughput(ctx, b, l)
-	return []float64{first / second}, err
 }

@@ -16,7 +16,6 @@ import (
 	"kleeblatt/chaos/eval/scenario"
 	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -104,11 +103,11 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	if err != nil {
 		return 0, "", err
 	}
-	network := testbed.Editing(systems.Pinned(""), func(_ int, cmd *exec.Cmd) {
+	network := systems.Editing(systems.Pinned(""), func(_ int, cmd *exec.Cmd) {
 		wrapInCallgrind(cmd, filepath.Join(dir, "node0"))
 	})
-	c, err := testbed.Start(ctx,
-		testbed.Config{System: s, Nodes: 1, Dir: dir, Net: network, Await: scenario.Complete, Timeout: startTime})
+	c, err := systems.Launch(ctx,
+		systems.Config{System: s, Nodes: 1, Dir: dir, Net: network, Await: scenario.Complete, Timeout: startTime})
 	if err != nil {
 		return 0, "", err
 	}

@@ -10,7 +10,6 @@ import (
 	"kleeblatt/chaos/clients/clientsuite"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -63,13 +62,13 @@ type benchmarkEnv struct {
 func Run(ctx context.Context, benchmark Benchmark, cfg Config) error {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout+time.Duration(2*len(itemSizes))*cfg.Duration)
 	defer cancel()
-	return testbed.WithLogDir("", "kleeblatt-streams", func(dir string) error {
-		nodes, err := testbed.Start(ctx, testbed.Config{
+	return systems.WithLogDir("", "kleeblatt-streams", func(dir string) error {
+		nodes, err := systems.Launch(ctx, systems.Config{
 			Binary:   cfg.Binary,
 			Nodes:    cfg.Nodes,
 			Dir:      dir,
 			Settings: nodeConfig,
-			Await:    testbed.AwaitReady,
+			Await:    systems.AwaitReady,
 		})
 		if err != nil {
 			return err

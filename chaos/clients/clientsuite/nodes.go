@@ -12,7 +12,6 @@ import (
 
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 //go:embed node.yaml
@@ -40,7 +39,7 @@ const (
 
 // startCluster returns a cluster whose nodes all reach each other.
 func (l *clusterLauncher) startCluster(ctx context.Context, nodes int) (*systems.Cluster, error) {
-	return l.startCustomCluster(ctx, nodes, func(*testbed.Config) error { return nil })
+	return l.startCustomCluster(ctx, nodes, func(*systems.Config) error { return nil })
 }
 
 // startCustomCluster is like startCluster, and lets customize change the configuration of each
@@ -48,12 +47,12 @@ func (l *clusterLauncher) startCluster(ctx context.Context, nodes int) (*systems
 func (l *clusterLauncher) startCustomCluster(
 	ctx context.Context,
 	nodes int,
-	customize func(*testbed.Config) error,
+	customize func(*systems.Config) error,
 ) (cluster *systems.Cluster, err error) {
 	// Another process can take a free port before the node has bound it.
 	for range 3 {
 		cluster, err = l.tryStartCluster(ctx, nodes, customize)
-		if !errors.Is(err, testbed.ErrNodeExited) {
+		if !errors.Is(err, systems.ErrNodeExited) {
 			break
 		}
 	}
@@ -63,20 +62,20 @@ func (l *clusterLauncher) startCustomCluster(
 func (l *clusterLauncher) tryStartCluster(
 	ctx context.Context,
 	nodes int,
-	customize func(*testbed.Config) error,
+	customize func(*systems.Config) error,
 ) (*systems.Cluster, error) {
 	dir, err := os.MkdirTemp(l.dir, "cluster")
 	if err != nil {
 		return nil, err
 	}
-	cfg := testbed.Config{
+	cfg := systems.Config{
 		Binary: l.binary, Nodes: nodes, Dir: dir, FirstPort: l.reservePorts(nodes), Settings: nodeConfig,
-		Await: testbed.AwaitMesh,
+		Await: systems.AwaitMesh,
 	}
 	if err := customize(&cfg); err != nil {
 		return nil, err
 	}
-	cluster, err := testbed.Start(ctx, cfg)
+	cluster, err := systems.Launch(ctx, cfg)
 	if err != nil && !errors.Is(err, systems.ErrMissing) {
 		err = fmt.Errorf("cannot start the nodes, whose logs are in %s: %w", dir, err)
 	}

@@ -16,7 +16,6 @@ import (
 
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 // A scenarioObject is something that a scenario can name: a command to an adapter and whatever it
@@ -224,7 +223,7 @@ func (p *player) restartNode(ctx context.Context, number int) error {
 	if err := p.cluster.Restart(number - 1); err != nil {
 		return err
 	}
-	return testbed.AwaitMesh(ctx, p.cluster)
+	return systems.AwaitMesh(ctx, p.cluster)
 }
 
 // newObject returns an object, which later steps can use if the step names it.
@@ -257,7 +256,7 @@ func (p *player) nodeURLs(fields map[string]any) []string {
 		return []string{urls[0], urls[0]}
 	}
 	number, _ := fields["node"].(float64)
-	return testbed.Rotate(urls, max(int(number)-1, 0))
+	return systems.Rotate(urls, max(int(number)-1, 0))
 }
 
 func (p *player) joinPeer(ctx context.Context, st step) error {

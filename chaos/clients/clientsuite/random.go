@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 // runsPerBatch consecutive seeds share a cluster and its scene.
@@ -143,7 +143,7 @@ func (b *randomBatch) play(ctx context.Context) ([]RandomResult, error) {
 			results[i].StarvedFor = longest
 		}
 	}
-	return results, errors.Join(err, context.Cause(ctx), testbed.CheckRunning(b.stage.cluster))
+	return results, errors.Join(err, context.Cause(ctx), systems.CheckRunning(b.stage.cluster))
 }
 
 // announce adds a step of the scene to all transcripts.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/wamp"
 )
 
@@ -100,7 +100,7 @@ func (l *line) connect(tokenLifetime time.Duration) *randomObject {
 		auth = Fields{"authid": "service", "ticket": "ticket1"}
 	}
 	client := r.send(l.wire, "connect", Fields{
-		"urls":  testbed.Rotate(stringsOf(l.proxy.urls()), r.random.IntN(stageNodes)),
+		"urls":  systems.Rotate(stringsOf(l.proxy.urls()), r.random.IntN(stageNodes)),
 		"realm": fmt.Sprintf("suite.r%d", r.seed),
 		"user":  l.user, "auth": auth, "wait": true, "serializer": pick(r.random, "json", "msgpack"),
 		"timers": Fields{"max_backoff": 200, "suspect_refresh": 2000},

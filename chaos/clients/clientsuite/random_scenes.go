@@ -19,7 +19,6 @@ import (
 	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 //go:embed random.yaml
@@ -113,7 +112,7 @@ func (s *stage) settings(revision int) string {
 }
 
 func (s *stage) start(ctx context.Context, launcher *clusterLauncher) (err error) {
-	s.cluster, err = launcher.startCustomCluster(ctx, stageNodes, func(cfg *testbed.Config) error {
+	s.cluster, err = launcher.startCustomCluster(ctx, stageNodes, func(cfg *systems.Config) error {
 		system, err := systems.Load("kleeblatt-tcp")
 		if err != nil {
 			return err
@@ -157,7 +156,7 @@ func (s *stage) connectNodes(ctx context.Context, cluster *systems.Cluster) erro
 			return err
 		}
 	}
-	return testbed.AwaitMesh(ctx, cluster)
+	return systems.AwaitMesh(ctx, cluster)
 }
 
 func (s *stage) openLinkPort(node int) (err error) {
@@ -200,7 +199,7 @@ func (s *stage) pause(ctx context.Context) {
 func (s *stage) reloadAll() error {
 	s.announce("the nodes reload their configuration")
 	for node := range stageNodes {
-		if err := os.WriteFile(s.cluster.Fill(node, "{dir}/"+testbed.SettingsFile), []byte(s.settings(1)),
+		if err := os.WriteFile(s.cluster.Fill(node, "{dir}/"+systems.SettingsFile), []byte(s.settings(1)),
 			0o600); err != nil {
 			return err
 		}
@@ -277,5 +276,5 @@ func (s *stage) outage(ctx context.Context, fault func(node int) error) error {
 func (s *stage) awaitMesh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	return testbed.AwaitMesh(ctx, s.cluster)
+	return systems.AwaitMesh(ctx, s.cluster)
 }

@@ -18,7 +18,6 @@ import (
 	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -64,7 +63,7 @@ func (c *cluster) addresses(first int) (all []string) {
 	for _, node := range c.all {
 		all = append(all, c.Fill(node, "{host}:{port}"))
 	}
-	return testbed.Rotate(all, first)
+	return systems.Rotate(all, first)
 }
 
 func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir string) (*cluster, error) {
@@ -105,8 +104,8 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 		}
 	}
 	cfg := c.system.config(filepath.Join(dir, "n{i}"))
-	cfg.Nodes, cfg.Dir, cfg.Net, cfg.Timeout = spec.Nodes(), dir, testbed.Editing(network, c.editCommand), startTimeout
-	c.Cluster, err = testbed.Start(ctx, cfg)
+	cfg.Nodes, cfg.Dir, cfg.Net, cfg.Timeout = spec.Nodes(), dir, systems.Editing(network, c.editCommand), startTimeout
+	c.Cluster, err = systems.Launch(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +156,7 @@ func (c *cluster) editCommand(node int, cmd *exec.Cmd) {
 func (c *cluster) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	return testbed.AwaitReady(ctx, c.Cluster)
+	return systems.AwaitReady(ctx, c.Cluster)
 }
 
 // end sends a signal to a node, and waits until it has exited.

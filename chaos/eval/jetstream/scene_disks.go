@@ -11,8 +11,8 @@ import (
 
 	"kleeblatt/chaos/eval/jetstream/ledger"
 	"kleeblatt/chaos/eval/jetstream/results"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -86,7 +86,7 @@ func injectUnderLoad(ctx context.Context, t *traffic, target int) (err error) {
 	if err != nil {
 		return err
 	}
-	return testbed.Restart(ctx, c.Cluster, startTimeout, c.all...)
+	return systems.Restart(ctx, c.Cluster, startTimeout, c.all...)
 }
 
 // runSplit partitions five nodes into two, two and one, and counts the acknowledgements on each

@@ -11,8 +11,8 @@ import (
 
 	"kleeblatt/chaos/eval/jetstream/ledger"
 	"kleeblatt/chaos/eval/jetstream/results"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -161,7 +161,7 @@ func inject(ctx context.Context, c *cluster, target int) error {
 func rollingRestart(ctx context.Context, c *cluster, first int) error {
 	return forNodes(append([]int{first}, otherNodes(first)...), func(node int) error {
 		c.end(node, c.system.drainSignal())
-		return testbed.Restart(ctx, c.Cluster, startTimeout, node)
+		return systems.Restart(ctx, c.Cluster, startTimeout, node)
 	})
 }
 

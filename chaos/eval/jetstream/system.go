@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/eval/jetstream/ledger"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 // system is one product, configured for one run.
 type system interface {
 	// config returns the command and the files of the nodes, and how to wait for a new cluster.
-	config(dataDir string) testbed.Config
+	config(dataDir string) systems.Config
 	// prepare makes a new cluster usable. It may be called again after an error.
 	prepare(ctx context.Context) error
 	// leaders returns the nodes that lead the stream and the cluster's metadata, or -1 if the

@@ -20,7 +20,6 @@ import (
 	"kleeblatt/chaos/eval/jetstream/results"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -57,7 +56,7 @@ type jetStream struct {
 }
 
 // config has a file for each zone. A node is ready only when its streams are current.
-func (j *jetStream) config(dataDir string) testbed.Config {
+func (j *jetStream) config(dataDir string) systems.Config {
 	var routes []string
 	for _, node := range j.all {
 		routes = append(routes, fmt.Sprintf(`"nats://%s:%d"`, j.network.Host(node), routePort))
@@ -81,7 +80,7 @@ func (j *jetStream) config(dataDir string) testbed.Config {
 		Command: []string{"{program}", "--config", "{dir}/{zone}.conf"},
 		Ready:   "http://{host}:{admin}/healthz",
 	}
-	return testbed.Config{System: server, Binary: j.binary, Files: files, Await: testbed.AwaitReady}
+	return systems.Config{System: server, Binary: j.binary, Files: files, Await: systems.AwaitReady}
 }
 
 // drainSignal enters lame duck mode.

@@ -17,7 +17,7 @@ import (
 	"kleeblatt/chaos/eval/jetstream/ledger"
 	"kleeblatt/chaos/eval/jetstream/results"
 	"kleeblatt/internal/testing/certs"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/transport/client"
 )
 
@@ -53,7 +53,7 @@ func (k *kleeblatt) isReadBack() bool {
 	return k.spec.Scene != results.Steady && k.spec.Scene != results.Absence && k.spec.Scene != results.Distance
 }
 
-func (k *kleeblatt) config(dataDir string) testbed.Config {
+func (k *kleeblatt) config(dataDir string) systems.Config {
 	// Without a cluster key the links are not encrypted, like the routes of nats-server here.
 	flags := []string{"--data", dataDir, "--same-host", "tcp"}
 	history := fmt.Sprint("realm1,events.,match=prefix,per_topic=", historyEvents)
@@ -82,7 +82,7 @@ func (k *kleeblatt) config(dataDir string) testbed.Config {
 			"--link-key", "{dir}/n{i}.key")
 		files = k.linkCertificates()
 	}
-	return testbed.Config{Binary: k.binary, Flags: flags, Files: files, Await: testbed.AwaitMesh}
+	return systems.Config{Binary: k.binary, Flags: flags, Files: files, Await: systems.AwaitMesh}
 }
 
 func (k *kleeblatt) linkCertificates() map[string]string {

@@ -13,8 +13,8 @@ import (
 	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -287,7 +287,7 @@ func (d *divided) equal(ctx context.Context, routes []func(context.Context)) err
 		all.Go(func() { r(ctx) })
 	}
 	all.Wait()
-	task.Until(ctx, pollInterval, func() bool { return scrape.EqualTables(testbed.Views(ctx, d.cluster)) == nil })
+	task.Until(ctx, pollInterval, func() bool { return scrape.EqualTables(systems.Views(ctx, d.cluster)) == nil })
 	return context.Cause(ctx)
 }
 

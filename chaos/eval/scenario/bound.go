@@ -14,8 +14,8 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -175,6 +175,6 @@ func (l *lab) nodeCPUTimes() (times []time.Duration) {
 // cpuProfile records a node's CPU profile.
 func (l *lab) cpuProfile(ctx context.Context, node int, duration time.Duration) ([]byte, error) {
 	url := l.cluster.Fill(node,
-		testbed.AdminURL(l.cluster, fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", duration.Seconds())))
+		systems.AdminURL(l.cluster, fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", duration.Seconds())))
 	return scrape.Get(ctx, &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, url, l.adminToken)
 }

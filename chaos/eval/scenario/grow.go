@@ -11,7 +11,6 @@ import (
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -64,7 +63,7 @@ func (g *growth) run(ctx context.Context) error {
 		}
 	}
 	for _, c := range g.added {
-		if err := testbed.CheckRunning(c); err != nil {
+		if err := systems.CheckRunning(c); err != nil {
 			return err
 		}
 	}

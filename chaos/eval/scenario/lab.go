@@ -18,7 +18,6 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -91,7 +90,7 @@ func (l *lab) config(node int) client.Config {
 // anywhere returns the configuration of a client that tries all nodes in
 // rotation, beginning with first.
 func (l *lab) anywhere(first int) client.Config {
-	return client.Config{URLs: testbed.Rotate(l.cluster.URLs, first), Realm: l.system.Realm, Serializer: wamp.MsgPack}
+	return client.Config{URLs: systems.Rotate(l.cluster.URLs, first), Realm: l.system.Realm, Serializer: wamp.MsgPack}
 }
 
 // balanced returns the configuration of a client that tries each node once, in

@@ -10,8 +10,8 @@ import (
 	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -110,7 +110,7 @@ func (l *lab) rush(ctx context.Context) error {
 func (l *lab) formed(ctx context.Context, began time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
-	complete := testbed.AwaitReady(ctx, l.cluster) == nil && Complete(ctx, l.cluster) == nil
+	complete := systems.AwaitReady(ctx, l.cluster) == nil && Complete(ctx, l.cluster) == nil
 	l.flag("no complete cluster 60 s after a start under load", !complete)
 	if complete {
 		l.figure("complete after a start under load", time.Since(began).Seconds(), "s", l.cell.Nodes)

@@ -15,7 +15,6 @@ import (
 	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 // Cell is one run of a scenario with one system and cluster size.
@@ -132,7 +131,7 @@ func Run(ctx context.Context, c Cell, dir string) (err error) {
 	}
 	if err != nil {
 		if l.cluster != nil {
-			testbed.CopyLogs(l.cluster, maxLogBytes, func(node int) string {
+			systems.CopyLogs(l.cluster, maxLogBytes, func(node int) string {
 				return filepath.Join(dir,
 					fmt.Sprintf("%s.%s-%d.log", strings.TrimSuffix(c.File(), ".jsonl"), s.Name, node))
 			})

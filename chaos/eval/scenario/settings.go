@@ -8,7 +8,6 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 // settings describes the configuration of a run's nodes. Whatever the command does not set has its
@@ -39,7 +38,7 @@ func (l *lab) recordLinks(ctx context.Context) {
 	links := 0
 	overTCP := 0
 	for i := range l.cell.Nodes {
-		view, err := scrape.ParseView(l.cluster.Get(ctx, i, testbed.AdminURL(l.cluster, "/cluster")))
+		view, err := scrape.ParseView(l.cluster.Get(ctx, i, systems.AdminURL(l.cluster, "/cluster")))
 		if err != nil {
 			return
 		}

@@ -12,7 +12,6 @@ import (
 	"kleeblatt/chaos/faults/netlab"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -129,7 +128,7 @@ func (r *run) crowdSpecs(keep bool) (specs []spec) {
 	}
 	for i := range r.cfg.Crowd {
 		specs = append(specs, r.ledger.add(Go, spec{
-			URLs:     slices.Concat(urls[:1], testbed.Rotate(others, i)),
+			URLs:     slices.Concat(urls[:1], systems.Rotate(others, i)),
 			Patterns: []pattern{{topics[i%crowdTopics], "exact"}}, Keep: keep,
 		}))
 	}

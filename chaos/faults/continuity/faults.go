@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/child"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 // inject runs the faults of a scene, and returns when all of them are lifted. A delay without a
@@ -130,7 +130,7 @@ func (r *run) restartInTurn(ctx context.Context, s *scene, nodes []int) error {
 		if i == len(nodes)-1 {
 			return r.nodes.cluster.Restart(node)
 		}
-		if err := testbed.Restart(ctx, r.nodes.cluster, formTimeout, node); err != nil {
+		if err := systems.Restart(ctx, r.nodes.cluster, formTimeout, node); err != nil {
 			return err
 		}
 	}

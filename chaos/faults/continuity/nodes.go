@@ -12,7 +12,6 @@ import (
 
 	"kleeblatt/chaos/eval/scenario"
 	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -41,8 +40,8 @@ func startNodes(ctx context.Context, network systems.Net, count int, dir string,
 			cmd.Args[slices.Index(cmd.Args, "--name")+1] += fmt.Sprint("-", joins)
 		}
 	}
-	cluster, err := testbed.Start(ctx, testbed.Config{
-		Nodes: count, Dir: dir, Net: testbed.Editing(network, rename), Flags: flags, Await: scenario.Complete,
+	cluster, err := systems.Launch(ctx, systems.Config{
+		Nodes: count, Dir: dir, Net: systems.Editing(network, rename), Flags: flags, Await: scenario.Complete,
 		Timeout: formTimeout,
 	})
 	return &nodes{cluster: cluster}, err
@@ -73,7 +72,7 @@ func (n *nodes) leave() { n.joiner.End(len(n.cluster.URLs), syscall.SIGTERM, dra
 
 // crashed returns an error if a node has exited unexpectedly.
 func (n *nodes) crashed() error {
-	return cmp.Or(testbed.CheckRunning(n.cluster), testbed.CheckRunning(cmp.Or(n.joiner, n.cluster)))
+	return cmp.Or(systems.CheckRunning(n.cluster), systems.CheckRunning(cmp.Or(n.joiner, n.cluster)))
 }
 
 func (n *nodes) stop() {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -74,7 +74,7 @@ func Startup(ctx context.Context, cfg Config) error {
 	if err := c.awaitPopulated(ctx); err != nil {
 		return err
 	}
-	size, err := testbed.Metric(ctx, c.Cluster, 0, "kleeblatt_store_bytes")
+	size, err := systems.Metric(ctx, c.Cluster, 0, "kleeblatt_store_bytes")
 	fmt.Fprintf(
 		cfg.Out,
 		"%d retained events and %d topic histories, a store of %.0f MiB: ready after %.2f s and %.2f CPU-seconds per node "+
@@ -96,8 +96,8 @@ func (c cluster) awaitPopulated(ctx context.Context) error {
 	return errors.Join(eventually(ctx, func(ctx context.Context) error {
 		copies := 0.0
 		for node := range c.URLs {
-			retained, err1 := testbed.Metric(ctx, c.Cluster, node, "kleeblatt_retained_events")
-			topics, err2 := testbed.Metric(ctx, c.Cluster, node, "kleeblatt_history_topics")
+			retained, err1 := systems.Metric(ctx, c.Cluster, node, "kleeblatt_retained_events")
+			topics, err2 := systems.Metric(ctx, c.Cluster, node, "kleeblatt_history_topics")
 			if err := errors.Join(err1, err2); err != nil {
 				return err
 			}

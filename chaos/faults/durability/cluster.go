@@ -8,7 +8,6 @@ import (
 
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -41,8 +40,8 @@ type cluster struct{ *systems.Cluster }
 // startCluster starts nodes with a data directory and further settings, and waits until they are
 // ready. The caller must stop the cluster, unless there is an error.
 func startCluster(ctx context.Context, cfg Config, settings string) (cluster, error) {
-	started, err := testbed.Start(ctx, testbed.Config{
-		Nodes: cfg.Nodes, Dir: cfg.Dir, Settings: "data: \"{dir}/data\"\n" + settings, Await: testbed.AwaitReady,
+	started, err := systems.Launch(ctx, systems.Config{
+		Nodes: cfg.Nodes, Dir: cfg.Dir, Settings: "data: \"{dir}/data\"\n" + settings, Await: systems.AwaitReady,
 		Timeout: patience,
 	})
 	return cluster{started}, err
@@ -61,10 +60,10 @@ func (c cluster) shutDown() {
 
 // restart starts all nodes at once, and waits until they are ready.
 func (c cluster) restart(ctx context.Context) error {
-	if err := testbed.CheckRunning(c.Cluster); err != nil {
+	if err := systems.CheckRunning(c.Cluster); err != nil {
 		return err
 	}
-	return c.each(func(node int) error { return testbed.Restart(ctx, c.Cluster, patience, node) })
+	return c.each(func(node int) error { return systems.Restart(ctx, c.Cluster, patience, node) })
 }
 
 func (c cluster) dial(ctx context.Context, node int, realm string, login client.Login) (*client.Client, error) {
@@ -76,7 +75,7 @@ func (c cluster) dial(ctx context.Context, node int, realm string, login client.
 func (c cluster) awaitMetric(ctx context.Context, node int, name string, low, high float64) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return testbed.AwaitMetric(ctx, c.Cluster, node, name, func(value float64) bool {
+	return systems.AwaitMetric(ctx, c.Cluster, node, name, func(value float64) bool {
 		return low <= value && value <= high
 	})
 }
@@ -87,7 +86,7 @@ func (c cluster) awaitCommitted(ctx context.Context) error {
 }
 
 // diskAlarms counts the mentions of the disk alarm in the logs of all nodes.
-func (c cluster) diskAlarms() int { return testbed.CountInLogs(c.Cluster, "disk_behind") }
+func (c cluster) diskAlarms() int { return systems.CountInLogs(c.Cluster, "disk_behind") }
 
 // eventually retries f until it succeeds, and returns its last error when patience has run out.
 func eventually(ctx context.Context, f func(context.Context) error) error {

@@ -13,8 +13,8 @@ import (
 
 	"kleeblatt/internal/store/boltstore"
 	"kleeblatt/internal/testing/child"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -139,7 +139,7 @@ func (d *damager) fill(ctx context.Context) error {
 
 // startVictim starts the node, and checks that it has all data.
 func (d *damager) startVictim(ctx context.Context) error {
-	err := testbed.Restart(ctx, d.Cluster, patience, victim)
+	err := systems.Restart(ctx, d.Cluster, patience, victim)
 	if err == nil {
 		_, err = d.verify(ctx, d.bank)
 	}
@@ -159,7 +159,7 @@ func (d *damager) startDamaged(ctx context.Context, file []byte) (setAside int, 
 	if err := d.awaitMetric(ctx, victim, "kleeblatt_store_commits_total", 1, math.Inf(1)); err != nil {
 		return 0, err
 	}
-	n, err := testbed.Metric(ctx, d.Cluster, victim, "kleeblatt_store_set_aside_total")
+	n, err := systems.Metric(ctx, d.Cluster, victim, "kleeblatt_store_set_aside_total")
 	return int(n), err
 }
 

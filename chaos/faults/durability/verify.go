@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/certs"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/client"
 )
@@ -210,7 +210,7 @@ func (c cluster) checkRevoked(ctx context.Context, b *bank) error {
 				return err
 			}
 		}
-		n, err := testbed.Metric(ctx, c.Cluster, node, "kleeblatt_revocations")
+		n, err := systems.Metric(ctx, c.Cluster, node, "kleeblatt_revocations")
 		if err == nil && int(n) < total {
 			err = fmt.Errorf("node %d has %v revocations, want at least %d", node, n, total)
 		}

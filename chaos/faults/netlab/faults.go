@@ -14,7 +14,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/netns"
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 )
 
 const (
@@ -100,7 +100,7 @@ func (l *lab) runFault(ctx context.Context, f Fault) error {
 		f.Number, &f, Short(lasted),
 		Short(healed.all()), Short(healed.tables), Short(healed.routes), calls, l.missing()-missingBefore, Short(late),
 		l.newViolations(before))
-	return testbed.CheckRunning(l.cluster)
+	return systems.CheckRunning(l.cluster)
 }
 
 // newViolations summarizes the violations after the first before, for the
@@ -125,7 +125,7 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 	p := l.processes[f.Side[0]]
 	switch f.Kind {
 	case KillOne:
-		if err := testbed.CheckRunning(l.cluster); err != nil { // the restart would hide a crash
+		if err := systems.CheckRunning(l.cluster); err != nil { // the restart would hide a crash
 			return err
 		}
 		l.lossCounters.ended(p.name)

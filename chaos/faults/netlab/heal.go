@@ -12,8 +12,8 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -169,8 +169,8 @@ func (l *lab) owned(r route) bool { return slices.Contains(l.routes(), r) }
 
 // awaitTables waits until all nodes are ready, reach each other and have equal tables.
 func (l *lab) awaitTables(ctx context.Context) error {
-	return testbed.Await(ctx, l.cluster, pollInterval, func() error {
-		return scrape.Converged(testbed.Views(ctx, l.cluster))
+	return systems.Await(ctx, l.cluster, pollInterval, func() error {
+		return scrape.Converged(systems.Views(ctx, l.cluster))
 	})
 }
 

@@ -1,7 +1,6 @@
 package netlab
 
 import (
-	"maps"
 	"testing"
 	"time"
 
@@ -160,21 +159,5 @@ func TestLedgerChecksInvocations(t *testing.T) {
 	g.ran("d", "a", 2)
 	if got := g.ran("d", "a", 1); got != "run out of order" || g.tally.RunDisorder != 1 {
 		t.Errorf("running call 1 after call 2 gave %q and the tally %+v, want one run out of order", got, g.tally)
-	}
-}
-
-func TestSequence(t *testing.T) {
-	s := SequenceFrom(3)
-	for _, step := range []struct {
-		n    uint64
-		want Order
-	}{{3, InOrder}, {6, InOrder}, {4, Late}, {4, Double}, {2, Late}} {
-		if got := s.Take(step.n); got != step.want {
-			t.Errorf("number %d: got order %d, want %d", step.n, got, step.want)
-		}
-	}
-	s.Expect(8)
-	if s.Take(7) != Late || s.Last != 8 || !maps.Equal(s.Missing, map[uint64]bool{5: true, 8: true}) {
-		t.Errorf("got %+v, want 7 late, and 5 and 8 missing", s)
 	}
 }

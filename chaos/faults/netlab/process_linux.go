@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/wamp"
 )
 
@@ -38,8 +38,8 @@ func (l *lab) startNodes(ctx context.Context, dir string) error {
 	}
 	// as its namespace
 	name := func(i int, cmd *exec.Cmd) { cmd.Args[slices.Index(cmd.Args, "--name")+1] = nodeName(i) }
-	l.cluster, err = testbed.Start(ctx, testbed.Config{
-		Binary: bin, Nodes: l.cfg.Nodes, Dir: dir, Net: testbed.Editing(network, name),
+	l.cluster, err = systems.Launch(ctx, systems.Config{
+		Binary: bin, Nodes: l.cfg.Nodes, Dir: dir, Net: systems.Editing(network, name),
 		Flags: []string{
 			"--data", "{dir}/data", "--cluster-key-file", key,
 			"--workers", "3", "--lane-connections", "always", // faults must also hit links with several connections

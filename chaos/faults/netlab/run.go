@@ -16,7 +16,6 @@ import (
 
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -158,7 +157,7 @@ func (l *lab) awaitClients(ctx context.Context, roles []string) error {
 	for _, role := range roles {
 		for _, t := range l.roleClients[role] {
 			for t.now.Load() == nil {
-				if err := errors.Join(testbed.CheckRunning(l.cluster), Pause(ctx, redialPause)); err != nil {
+				if err := errors.Join(systems.CheckRunning(l.cluster), Pause(ctx, redialPause)); err != nil {
 					return fmt.Errorf("no %s at %s: %w", role, t.at.name, err)
 				}
 			}
@@ -245,7 +244,7 @@ func (l *lab) keepLogs() error {
 		return err
 	}
 	fmt.Fprintf(l.cfg.Lines, "node logs: %s\n", to)
-	return testbed.CopyLogs(l.cluster, math.MaxInt, func(node int) string {
+	return systems.CopyLogs(l.cluster, math.MaxInt, func(node int) string {
 		return filepath.Join(to, nodeName(node)+".log")
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -102,7 +101,7 @@ func (d *demo) show(ctx context.Context) error {
 func (d *demo) observe(ctx context.Context, observations ...observation) error {
 	const timeWidth, claimWidth = 10, 23
 	for _, o := range observations {
-		err := testbed.Await(ctx, d.cluster, pollInterval, func() error {
+		err := systems.Await(ctx, d.cluster, pollInterval, func() error {
 			state, holds := o.check(ctx)
 			if !holds {
 				return errors.New(state)
@@ -121,7 +120,7 @@ func (d *demo) observe(ctx context.Context, observations ...observation) error {
 // perNode returns a value from each node's view of the cluster, and a text with the values or the
 // error.
 func perNode[T any](ctx context.Context, c *systems.Cluster, value func(scrape.View) T) (values []T, text string) {
-	views, err := testbed.Views(ctx, c)
+	views, err := systems.Views(ctx, c)
 	if err != nil {
 		return nil, err.Error()
 	}

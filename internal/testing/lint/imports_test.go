@@ -52,9 +52,7 @@ var thirdParties = map[string][]string{
 	"go.etcd.io/raft/v3":              {"chaos/eval/baseline"},
 	"google.golang.org/protobuf":      {"chaos/eval/baseline"}, // encodes the messages of etcd's raft
 	"github.com/google/pprof":         {"chaos/eval/scenario"},
-	"github.com/nats-io/nats.go": {
-		"chaos/eval/jetstream", "chaos/lab/servicebench", "chaos/lab/viewerbench",
-	},
+	"github.com/nats-io/nats.go":      {"chaos/eval/jetstream"},
 	"go.etcd.io/bbolt": {
 		"internal/store/boltstore", "internal/base/boltfile", "transport/client/outbox",
 	},
@@ -83,7 +81,7 @@ var thirdParties = map[string][]string{
 	"golang.org/x/net":              {"internal/ops/admin"},
 	"golang.org/x/sys": {
 		"transport", "internal/store/boltstore", "internal/wamp/codec", "internal/store/datadir",
-		"internal/base/tcpdial", "internal/testing/netns", "chaos/faults/netlab", "chaos/bench/null", "chaos/bench/app",
+		"internal/base/tcpdial", "internal/testing/netns", "chaos/faults/netlab", "chaos/bench/app",
 		"chaos/bench/floor", "cmd/kleeblatt",
 	},
 	"golang.org/x/term": {"cmd/kleeblatt"},

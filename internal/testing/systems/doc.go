@@ -1,9 +1,7 @@
-// Package systems starts and measures the routers that the scenarios compare. A
-// small YAML file describes each system: how to start node i of n, where
-// clients connect, and how to check readiness. Adding a system takes only such
-// a file, and no Go code.
-//
-// This package is not a public API, so its names can change in any release.
+// Package systems starts and measures clusters of router processes, for the fault tests, the
+// benchmarks and the evaluation. A small YAML file describes each system: how to start node i of n,
+// where clients connect, and how to check readiness. Adding a system takes only such a file, and no
+// Go code. [Launch] starts a cluster of kleeblatt with a test's own settings, and waits for it.
 //
 //	*.yaml ─▶ Parse ─▶ System ─▶ Cluster: processes, ports, memory and CPU time from /proc
 //

@@ -28,7 +28,7 @@ func TestCommands(t *testing.T) {
 		"kleeblatt-tcp": {joins, joins, false},
 		"links-unix":    {joins, joins, false}, "links-tcp": {joins, joins, false},
 		"nats":     {[]int{0, 0, 0}, []int{0, 0, 0}, false}, // its routes are one argument; see TestJoined
-		"crossbar": {[]int{0, 0, 0}, []int{0, 0, 0}, false}, "null": {[]int{0, 0, 0}, []int{0, 0, 0}, false},
+		"crossbar": {[]int{0, 0, 0}, []int{0, 0, 0}, false},
 	} {
 		known++
 		s, err := Load(name)

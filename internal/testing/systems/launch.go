@@ -1,4 +1,4 @@
-package testbed
+package systems
 
 import (
 	"bytes"
@@ -15,7 +15,6 @@ import (
 
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/stats"
-	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -28,13 +27,13 @@ const SettingsFile = "node.yaml"
 var ErrNodeExited = errors.New("a node has exited unexpectedly")
 
 // Config describes a cluster. Settings, Files and Flags may contain the placeholders of
-// [systems.System].
+// [System].
 type Config struct {
-	Binary    string          // "": the kleeblatt beside this program, or on PATH
-	System    *systems.System // nil: the built-in system kleeblatt
+	Binary    string  // "": the kleeblatt beside this program, or on PATH
+	System    *System // nil: the built-in system kleeblatt
 	Nodes     int
 	Dir       string            // for the nodes' directories and logs
-	Net       systems.Net       // nil: loopback
+	Net       Net               // nil: loopback
 	FirstPort int               // 0: derived from the process id
 	Settings  string            // the text of SettingsFile; "": no such file
 	Files     map[string]string // further files in each node's directory
@@ -42,13 +41,13 @@ type Config struct {
 
 	// Await waits until the cluster can be used, for at most Timeout unless that is 0. It may be
 	// nil.
-	Await   func(context.Context, *systems.Cluster) error
+	Await   func(context.Context, *Cluster) error
 	Timeout time.Duration
 }
 
 // Find loads a built-in system and locates its program, which is binary unless that is "".
-func Find(name, binary string) (*systems.System, error) {
-	s, err := systems.Load(name)
+func Find(name, binary string) (*System, error) {
+	s, err := Load(name)
 	if err != nil {
 		return nil, err
 	}
@@ -57,12 +56,12 @@ func Find(name, binary string) (*systems.System, error) {
 }
 
 // Editing returns a network that lets edit change the command of a node before each start.
-func Editing(network systems.Net, edit func(node int, cmd *exec.Cmd)) systems.Net {
+func Editing(network Net, edit func(node int, cmd *exec.Cmd)) Net {
 	return editing{network, edit}
 }
 
 type editing struct {
-	systems.Net
+	Net
 	edit func(int, *exec.Cmd)
 }
 
@@ -71,9 +70,10 @@ func (e editing) Start(node int, cmd *exec.Cmd) error {
 	return e.Net.Start(node, cmd)
 }
 
-// Start starts a cluster. The caller must stop it, unless there is an error.
-func Start(ctx context.Context, cfg Config) (*systems.Cluster, error) {
-	s, err := systems.Load("kleeblatt")
+// Launch starts a cluster, and waits for it as cfg specifies. The caller must stop it, unless there
+// is an error.
+func Launch(ctx context.Context, cfg Config) (*Cluster, error) {
+	s, err := Load("kleeblatt")
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func Start(ctx context.Context, cfg Config) (*systems.Cluster, error) {
 		ctx, cancel = context.WithTimeout(ctx, cfg.Timeout)
 		defer cancel()
 	}
-	c, err := systems.StartIn(cmp.Or(cfg.Net, systems.Pinned("")), s, cfg.Nodes, cfg.Dir)
+	c, err := StartIn(cmp.Or(cfg.Net, Pinned("")), s, cfg.Nodes, cfg.Dir)
 	if err == nil && cfg.Await != nil {
 		err = cfg.Await(ctx, c)
 	}
@@ -109,18 +109,18 @@ func Start(ctx context.Context, cfg Config) (*systems.Cluster, error) {
 }
 
 // AwaitReady waits until all nodes are ready.
-func AwaitReady(ctx context.Context, c *systems.Cluster) error {
+func AwaitReady(ctx context.Context, c *Cluster) error {
 	return task.Each(len(c.URLs), func(node int) error { return c.Ready(ctx, node) })
 }
 
 // AwaitMesh waits until all nodes are ready and reach each other.
-func AwaitMesh(ctx context.Context, c *systems.Cluster) error {
+func AwaitMesh(ctx context.Context, c *Cluster) error {
 	return Await(ctx, c, pollInterval, func() error { return scrape.Meshed(Views(ctx, c)) })
 }
 
 // Await calls check, with a pause between the calls, until it returns nil. It fails if ctx ends or
 // a node exits first.
-func Await(ctx context.Context, c *systems.Cluster, pause time.Duration, check func() error) error {
+func Await(ctx context.Context, c *Cluster, pause time.Duration, check func() error) error {
 	for {
 		err := check()
 		exited := CheckRunning(c)
@@ -134,7 +134,7 @@ func Await(ctx context.Context, c *systems.Cluster, pause time.Duration, check f
 }
 
 // CheckRunning returns an error that wraps [ErrNodeExited] if a node has exited unexpectedly.
-func CheckRunning(c *systems.Cluster) error {
+func CheckRunning(c *Cluster) error {
 	if node := c.Crashed(); node >= 0 {
 		return fmt.Errorf("%w: see %s", ErrNodeExited, c.Fill(node, "{dir}/log"))
 	}
@@ -142,7 +142,7 @@ func CheckRunning(c *systems.Cluster) error {
 }
 
 // Restart starts stopped nodes at once, and waits for at most timeout until they are ready.
-func Restart(ctx context.Context, c *systems.Cluster, timeout time.Duration, nodes ...int) error {
+func Restart(ctx context.Context, c *Cluster, timeout time.Duration, nodes ...int) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return task.Each(len(nodes), func(i int) error {
@@ -154,13 +154,13 @@ func Restart(ctx context.Context, c *systems.Cluster, timeout time.Duration, nod
 }
 
 // AdminURL returns the address of a path on a node's admin port, with the placeholders of
-// [systems.System].
-func AdminURL(c *systems.Cluster, path string) string {
+// [System].
+func AdminURL(c *Cluster, path string) string {
 	return strings.TrimSuffix(c.System.Metrics, "/metrics") + path
 }
 
 // Views returns each node's view of the cluster.
-func Views(ctx context.Context, c *systems.Cluster) ([]scrape.View, error) {
+func Views(ctx context.Context, c *Cluster) ([]scrape.View, error) {
 	views := make([]scrape.View, len(c.URLs))
 	return views, task.Each(len(views), func(node int) (err error) {
 		views[node], err = scrape.ParseView(c.Get(ctx, node, AdminURL(c, "/cluster")))
@@ -170,7 +170,7 @@ func Views(ctx context.Context, c *systems.Cluster) ([]scrape.View, error) {
 
 // Series returns the values of a node's metric, as [scrape.Values] does. It is an error if there
 // are none.
-func Series(ctx context.Context, c *systems.Cluster, node int, name string) ([]float64, error) {
+func Series(ctx context.Context, c *Cluster, node int, name string) ([]float64, error) {
 	text, err := c.Get(ctx, node, c.System.Metrics)
 	if err != nil {
 		return nil, fmt.Errorf("metrics of node %d: %w", node, err)
@@ -183,14 +183,14 @@ func Series(ctx context.Context, c *systems.Cluster, node int, name string) ([]f
 }
 
 // Metric returns the sum of a metric's [Series].
-func Metric(ctx context.Context, c *systems.Cluster, node int, name string) (float64, error) {
+func Metric(ctx context.Context, c *Cluster, node int, name string) (float64, error) {
 	values, err := Series(ctx, c, node, name)
 	return stats.Sum(values), err
 }
 
 // AwaitMetric waits until accept accepts a node's [Metric]. It retries failed scrapes, because a
 // busy node may not respond in time.
-func AwaitMetric(ctx context.Context, c *systems.Cluster, node int, name string, accept func(float64) bool) error {
+func AwaitMetric(ctx context.Context, c *Cluster, node int, name string, accept func(float64) bool) error {
 	return Await(ctx, c, metricInterval, func() error {
 		value, err := Metric(ctx, c, node, name)
 		if err == nil && !accept(value) {
@@ -201,7 +201,7 @@ func AwaitMetric(ctx context.Context, c *systems.Cluster, node int, name string,
 }
 
 // CopyLogs copies the first maxBytes of each node's log to the file that to names.
-func CopyLogs(c *systems.Cluster, maxBytes int, to func(node int) string) error {
+func CopyLogs(c *Cluster, maxBytes int, to func(node int) string) error {
 	return task.Each(len(c.URLs), func(node int) error {
 		log, err := os.ReadFile(c.Fill(node, "{dir}/log"))
 		if err != nil {
@@ -212,7 +212,7 @@ func CopyLogs(c *systems.Cluster, maxBytes int, to func(node int) string) error 
 }
 
 // CountInLogs counts a text in the logs of all nodes. A missing log counts as empty.
-func CountInLogs(c *systems.Cluster, text string) (n int) {
+func CountInLogs(c *Cluster, text string) (n int) {
 	for node := range c.URLs {
 		log, _ := os.ReadFile(c.Fill(node, "{dir}/log"))
 		n += bytes.Count(log, []byte(text))
