@@ -82,7 +82,7 @@ func expectValidXML(t *testing.T, svg string) {
 
 // The HTML page has valid plots and no external references.
 func TestPage(t *testing.T) {
-	b, err := Load("testdata")
+	b, err := Load("testdata/results")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,11 +167,11 @@ func newRun(id, system string, nodes int, figures ...any) *raw.Run {
 func TestMissing(t *testing.T) {
 	const name = "sessions per CPU second"
 	b := Bind([]*raw.Run{
-		newRun("C1", "gossip", 1, name, 5000.0), newRun("C1", "gossip", 7, name, 4000.0),
-		newRun("C1", "raft-lan", 1, name, 5000.0), newRun("C1", "crossbar", 1, name, 50.0),
+		newRun("C4", "gossip", 1, name, 5000.0), newRun("C4", "gossip", 7, name, 4000.0),
+		newRun("C4", "raft-lan", 1, name, 5000.0), newRun("C4", "single", 1, name, 50.0),
 	})
 	seven := b.Chapters[0].Tables[1]
-	if seven.Nodes != 7 || seven.has("raft-lan") || !seven.has("crossbar") {
+	if seven.Nodes != 7 || seven.has("raft-lan") || !seven.has("single") {
 		t.Errorf("with %d nodes: %+v", seven.Nodes, seven.Cells)
 	}
 }
@@ -254,20 +254,6 @@ func TestOwnersChartHasABarForEachChangeOfOutcome(t *testing.T) {
 	}
 	if !slices.Equal(classes, []string{"series0", "failed", "series2"}) {
 		t.Errorf("the chart's bars have the classes %v, want [series0 failed series2]", classes)
-	}
-}
-
-func TestVerdictsHaveFiguresButNoJudgement(t *testing.T) {
-	b := Bind([]*raw.Run{newRun("L1", "gossip", 5, "connect ok", 100.0), newRun("L1", "raft", 5, "connect ok", 10.0)})
-	var rows [][]string
-	for _, v := range b.Verdicts() {
-		if v.Gossip != Open || v.Raft != Open || v.Sentence != "" {
-			t.Errorf("got the verdict %+v, want it open for both systems and without a sentence", v)
-		}
-		rows = append(rows, v.Sheet.Rows...)
-	}
-	if len(rows) != 1 || !slices.Equal(rows[0], []string{"L1, 5 nodes: connect ok (%)", "100", "10"}) {
-		t.Errorf("the verdicts have the rows %q, want only the row of L1, with 100 and 10", rows)
 	}
 }
 

@@ -76,7 +76,7 @@ func apart(ctx context.Context, l *lab) error {
 	for _, s := range slices.Concat(d.sessions...) {
 		d.spawn(s.readEvents) // also replies to the nodes' pings
 	}
-	if err := d.idle(ctx, time.Until(cut.Add(l.cell.For))); err != nil {
+	if err := task.Pause(ctx, time.Until(cut.Add(l.cell.For))); err != nil {
 		return err
 	}
 	l.figure("apart for", time.Since(cut).Seconds(), "s", 1)
@@ -109,19 +109,6 @@ func (d *divided) heal(ctx context.Context, routes []func(context.Context)) erro
 		d.figure("processor time for it, all nodes", used, "s", d.cell.Nodes)
 	}
 	return nil
-}
-
-// idle waits for the rest of the partition, and records the nodes' CPU use
-// during that time.
-func (d *divided) idle(ctx context.Context, rest time.Duration) error {
-	if rest < sampleEvery {
-		return nil
-	}
-	percent, err := d.alone(ctx, rest)
-	if percent > 0 {
-		d.figure("processor time while cut and nothing changed, all nodes", percent, "%", d.cell.Nodes)
-	}
-	return err
 }
 
 // open creates the sessions and the subscriptions that exist before the

@@ -17,9 +17,6 @@ const (
 	// attemptTimeout is the time after which an attempt counts as failed, as in
 	// the paper.
 	attemptTimeout = time.Second
-	// pairEvery is the interval between events, and between calls, for each pair
-	// of nodes.
-	pairEvery = 100 * time.Millisecond
 )
 
 // literalAvailability reproduces the paper's experiment, in which clients only
@@ -33,16 +30,6 @@ func literalAvailability(ctx context.Context, l *lab) error {
 	})
 	l.figure("connects that failed because the second was over", float64(t.late()), "", len(t.of["connect"]))
 	return err
-}
-
-// strictAvailability also measures subscriptions, registrations, events and
-// calls.
-func strictAvailability(ctx context.Context, l *lab) error {
-	period := min(10*time.Second, l.cell.For/4)
-	return l.underKills(ctx, period/2, period, true, func(ctx context.Context, t *tally) {
-		l.visit(ctx, t, 250*time.Millisecond, true)
-		l.pairs(ctx, t)
-	})
 }
 
 // underKills runs load while nodes are killed, and records the resulting

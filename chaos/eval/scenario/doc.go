@@ -21,8 +21,7 @@
 //   - Any node may be killed, and the node that bootstrapped the cluster is
 //     killed first.
 //
-// [Published] is the matrix behind docs/internals/evaluation.md. [Plan] has every
-// scenario with all of its systems.
+// [Published] is the matrix behind docs/internals/evaluation.md.
 //
 // Clients pick nodes as a load balancer would: they try them in random order,
 // so a closed port costs only one attempt. They use WAMP, except against

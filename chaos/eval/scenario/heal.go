@@ -2,7 +2,6 @@ package scenario
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,31 +10,9 @@ import (
 )
 
 const (
-	// healTime bounds the wait for routes to work again.
-	healTime = 20 * time.Second
 	// routeEvery is the interval between probes of a route.
 	routeEvery = 50 * time.Millisecond
 )
-
-// heal measures the time until each node receives events from all others, on
-// the topic that it was granted last.
-func (s *split) heal(ctx context.Context, b *faultCase, granted []string) {
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, healTime)
-	defer cancel()
-	cold := failingPairs(len(granted), func(to, from int) bool {
-		return granted[to] != "" && route(ctx, s.asks[to], s.sends[from], granted[to], fmt.Sprint(to, ".", from))
-	})
-	s.figure("healed after "+b.name, time.Since(began).Seconds(), "s", 1)
-	s.mu.Lock()
-	s.cold += cold
-	s.mu.Unlock()
-	for i := range s.cell.Nodes { // the next fault must start with a complete cluster
-		if s.cluster.Settled(ctx, i) != nil {
-			return
-		}
-	}
-}
 
 // failingPairs probes all ordered pairs of different nodes concurrently, and returns the number
 // that do not work.

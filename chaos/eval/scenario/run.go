@@ -29,7 +29,7 @@ type Cell struct {
 	Commit   string
 	Pinned   string        // a description of the CPU pinning, for the report
 	Routers  string        // the nodes' CPUs, as a taskset list; "" means all
-	Part     string        // the part of the published matrix that it belongs to; "" for a cell of [Plan]
+	Part     string        // the part of the published matrix that it belongs to
 	group    int           // consecutive cells with the same nonzero group run concurrently
 	overhead time.Duration // the duration in addition to the load; 0 means edges
 }

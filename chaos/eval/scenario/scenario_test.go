@@ -13,53 +13,10 @@ import (
 	"kleeblatt/internal/testing/systems"
 )
 
-// Every system runs in a round before any runs in the next, and a
-// single-process system runs only with one node.
-func TestPlan(t *testing.T) {
-	cells, err := Plan(raw.Full, "abc", 2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := map[string]bool{}
-	round := 1
-	for _, c := range cells {
-		if seen[c.File()] {
-			t.Errorf("%s is planned twice", c.File())
-		}
-		seen[c.File()] = true
-		if c.Repeat < round {
-			t.Errorf("%s comes after runs of round %d", c.File(), round)
-		}
-		round = c.Repeat
-		if c.Seed != uint64(c.Repeat) || c.Commit != "abc" || c.For != c.Spec.Full {
-			t.Errorf("%s is planned as %+v, want its round as the seed, commit abc and the full duration", c.File(), c)
-		}
-		if (c.System == "single" || c.System == "crossbar") && c.Nodes != 1 {
-			t.Errorf("%s has %d nodes", c.System, c.Nodes)
-		}
-	}
-	if round != 2 || !seen["L1-gossip-n5-full-r2.jsonl"] || !seen["A1-raft-lan-n3-full-r1.jsonl"] {
-		t.Errorf("%d rounds of %d cells", round, len(cells))
-	}
-}
-
-// A short evaluation takes at most 12 minutes, and a full one at most 80.
-func TestTakes(t *testing.T) {
-	for length, most := range map[string]time.Duration{raw.Short: 12 * time.Minute, raw.Full: 80 * time.Minute} {
-		cells, err := Plan(length, "abc", 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if sum := Takes(cells); sum > most {
-			t.Errorf("%d %s runs take %v, more than %v", len(cells), length, sum, most)
-		}
-	}
-}
-
 func TestComplete(t *testing.T) {
 	dir := t.TempDir()
 	c := Cell{
-		Spec:   Find("A1"),
+		Spec:   Find("L1"),
 		System: "gossip",
 		Nodes:  3,
 		Seed:   2,
@@ -120,9 +77,9 @@ func TestSkipped(t *testing.T) {
 
 // A scenario that needs registrations refuses to run with NATS.
 func TestOtherProtocol(t *testing.T) {
-	c := Cell{Spec: Find("A1"), System: "nats", Nodes: 3, Repeat: 1, Length: raw.Short}
+	c := Cell{Spec: Find("A4"), System: "nats", Nodes: 3, Repeat: 1, Length: raw.Short}
 	if err := Run(t.Context(), c, t.TempDir()); err == nil || errors.Is(err, systems.ErrMissing) {
-		t.Errorf("A1 with nats: %v", err)
+		t.Errorf("A4 with nats: %v", err)
 	}
 }
 
@@ -175,21 +132,6 @@ func TestLost(t *testing.T) {
 		if _, n := lost(tries, faults[:1], byStop, c.over); n != 0 {
 			t.Errorf("%+v: %d stops, want 0", c, n)
 		}
-	}
-}
-
-// Connection times are sorted, and their rate rises from 10 to about 1,000 per
-// second.
-func TestRising(t *testing.T) {
-	due := rising(10 * time.Second)
-	if len(due) != 5050 || !slices.IsSorted(due) || due[0] != 0 || due[len(due)-1] >= 10*time.Second {
-		t.Fatalf("%d from %v to %v", len(due), due[0], due[len(due)-1])
-	}
-	if first, _ := slices.BinarySearch(due, time.Second/10); first > 3 {
-		t.Errorf("%d in the first tenth of a second", first)
-	}
-	if last, _ := slices.BinarySearch(due, 9*time.Second); len(due)-last < 900 || len(due)-last > 1000 {
-		t.Errorf("%d in the last second", len(due)-last)
 	}
 }
 

@@ -346,3 +346,7 @@ func (p *probe) finish(ms float64, err error) {
 		p.outcome = err.Error()
 	}
 }
+
+func nothing(context.Context, *client.Invocation) (client.Payload, error) {
+	return client.Payload{}, nil
+}

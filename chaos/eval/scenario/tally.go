@@ -82,21 +82,6 @@ func (t *tally) figures(faults []fault) {
 	}
 }
 
-// failed returns the number of failed attempts and of all attempts.
-func (t *tally) failed() (n, all int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, tries := range t.of {
-		for _, x := range tries {
-			if !x.ok {
-				n++
-			}
-		}
-		all += len(tries)
-	}
-	return n, all
-}
-
 // late returns the number of attempts that timed out. Unlike a rejection, which
 // is immediate, a timeout can be caused by a busy machine.
 func (t *tally) late() (n int) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/stats"
@@ -19,31 +18,9 @@ type traffic struct {
 	log    float64 // bytes of Raft traffic, if any
 }
 
-// settledTime is how long a cluster may take to elect a leader after losing it
-// under load.
-const settledTime = 20 * time.Second
-
 // hasLinkMetrics reports whether the system has several nodes that report their
 // link traffic.
 func (l *lab) hasLinkMetrics() bool { return l.cell.Nodes > 1 && l.system.Metrics != "" }
-
-// traffic waits until all nodes have settled, and returns their traffic
-// counters. It returns zero without link metrics. Membership gossip (UDP) is
-// excluded, because it is the same for all systems.
-func (l *lab) traffic(ctx context.Context) (sum traffic, err error) {
-	if !l.hasLinkMetrics() {
-		return sum, nil
-	}
-	for i := range l.cell.Nodes {
-		waiting, stopWaiting := context.WithTimeout(ctx, settledTime)
-		err := l.cluster.Settled(waiting, i)
-		stopWaiting()
-		if err != nil {
-			return sum, err
-		}
-	}
-	return l.sent(ctx)
-}
 
 // sent reads the counters without waiting. A node without a leader responds
 // with an error status, but still includes its counter.

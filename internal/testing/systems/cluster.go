@@ -279,23 +279,6 @@ func (c *Cluster) endAll(sig syscall.Signal) {
 	})
 }
 
-// Anew kills all nodes concurrently and starts them again with the command
-// lines of a first start.
-func (c *Cluster) Anew() error {
-	c.endAll(syscall.SIGKILL)
-	c.mu.Lock()
-	for _, p := range c.nodes {
-		p.starts = 0
-	}
-	c.mu.Unlock()
-	for i := range c.nodes {
-		if err := c.Restart(i); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Crashed returns the index of a node that exited unexpectedly and has not been
 // restarted, or -1.
 func (c *Cluster) Crashed() int {

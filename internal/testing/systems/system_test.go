@@ -26,9 +26,7 @@ func TestCommands(t *testing.T) {
 		"raft-paper":   {founds, founds, true},
 		"raft-etcd-1s": {founds, joins, true}, "raft-lease": {founds, joins, true},
 		"kleeblatt-tcp": {joins, joins, false},
-		"links-unix":    {joins, joins, false}, "links-tcp": {joins, joins, false},
-		"nats":     {[]int{0, 0, 0}, []int{0, 0, 0}, false}, // its routes are one argument; see TestJoined
-		"crossbar": {[]int{0, 0, 0}, []int{0, 0, 0}, false},
+		"nats":          {[]int{0, 0, 0}, []int{0, 0, 0}, false}, // its routes are one argument; see TestJoined
 	} {
 		known++
 		s, err := Load(name)
@@ -94,7 +92,8 @@ func TestWhat(t *testing.T) {
 		[]byte("#!/bin/sh\nprintf '\\n  ::::: \\n  :::::   Crossbar.io v26.10.1 - a name\\n'\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Load("crossbar")
+	s, err := Parse([]byte("name: a\nprogram: b\ncommand: [c]\nurl: d\nrealm: e\n" +
+		"version: ['{program}']\nwhat: 'Crossbar.io v[0-9.]+'\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
