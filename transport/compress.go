@@ -164,7 +164,7 @@ func SetCompression(on Loop, id ConnID, mode Compression) {
 	if mode != CompressOff {
 		c.maxSendBytes = compressingSentinel
 		if c.framing == WebSocketBatched { // from now on each message is a batch of its own, which a fan-out can share
-			l.endBatch(c)
+			l.arena.endBatches(c)
 		}
 	}
 }

@@ -18,8 +18,8 @@ const (
 
 // SetHeartbeats starts or stops sending an empty message whenever a client has received nothing for
 // 3.7 s. Heartbeats also stop when the client has sent nothing for 26 s, or for
-// Limits.PingInterval. SetHeartbeats does nothing unless the connection is a WebSocket without
-// batches, or if the Loop is implemented outside this package.
+// Limits.PingInterval. SetHeartbeats does nothing unless the connection is a WebSocket,
+// or if the Loop is implemented outside this package.
 func SetHeartbeats(on Loop, id ConnID, wanted bool) {
 	l, ok := on.(*loop)
 	if !ok {
@@ -27,7 +27,10 @@ func SetHeartbeats(on Loop, id ConnID, wanted bool) {
 	}
 
 	c := l.connTable.findOpen(id)
-	if c == nil || c.framing != WebSocket || c.hasFlag(flagAwaitingClose) || c.wantsHeartbeats == wanted {
+	if c == nil || (c.framing != WebSocket && c.framing != WebSocketBatched) {
+		return
+	}
+	if c.hasFlag(flagAwaitingClose) || c.wantsHeartbeats == wanted {
 		return
 	}
 
@@ -75,7 +78,7 @@ func (l *loop) queueHeartbeat(c *conn) {
 
 	start := uint32(len(l.arena.buf))
 	l.arena.buf = appendHeader(l.arena.buf, c.opcode, 0)
-	l.arena.push(c, start, uint32(len(l.arena.buf)))
+	l.arena.pushWholeFrame(c, start)
 }
 
 // heartbeatLeaseLeft returns how much longer c gets heartbeats if it stays silent. They end in time

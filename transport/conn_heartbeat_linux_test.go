@@ -123,8 +123,10 @@ func TestPausedClientGetsNoHeartbeats(t *testing.T) {
 	s.expect(t, 4*time.Second, heartbeatFrame)
 }
 
-func TestOtherFramingsGetNoHeartbeats(t *testing.T) {
-	for _, framing := range []Framing{WebSocketBatched, RawSocket} {
-		newHeartbeatScene(t, framing, DefaultPingInterval).expect(t, 20*time.Second, nil)
-	}
+func TestBatchedWebSocketGetsHeartbeats(t *testing.T) {
+	newHeartbeatScene(t, WebSocketBatched, DefaultPingInterval).expect(t, 4*time.Second, heartbeatFrame)
+}
+
+func TestRawSocketGetsNoHeartbeats(t *testing.T) {
+	newHeartbeatScene(t, RawSocket, DefaultPingInterval).expect(t, 20*time.Second, nil)
 }

@@ -110,7 +110,7 @@
 // There are three framings:
 //
 //   - WebSocket (RFC 6455), with the subprotocols wamp.2.{json,msgpack,cbor} and their .batched
-//     variants.
+//     variants, and wamp.2.msgpack.x_batched.
 //   - RawSocket (WAMP advanced profile, transport_rawsocket).
 //   - Link, a 4-byte big-endian length followed by the frame.
 //

@@ -257,7 +257,7 @@ func (l *loop) flushConn(c *conn) {
 	if c.firstRangeIndex != 0 {
 		l.arena.ranges[c.lastRangeIndex].endOffset = c.lastRangeEndOffset
 		if c.framing == WebSocketBatched && !c.hasFlag(flagUnbatched) {
-			l.prependBatchHeader(c)
+			l.arena.frameBatches(c)
 		}
 
 		head := c.firstRangeIndex
@@ -283,34 +283,6 @@ func (l *loop) flushConn(c *conn) {
 	if c.state == stateClosing && c.queuedBytes == 0 {
 		l.shutdownWrite(c)
 	}
-}
-
-// prependBatchHeader puts one WebSocket header in front of all messages that are queued for c in
-// the arena.
-func (l *loop) prependBatchHeader(c *conn) {
-	n := 0
-	for at := c.firstRangeIndex; at != 0; at = l.arena.ranges[at].nextIndex {
-		n += int(l.arena.ranges[at].endOffset - l.arena.ranges[at].start)
-	}
-
-	start := len(l.arena.buf)
-	l.arena.buf = appendHeader(l.arena.buf, c.opcode, n)
-	l.arena.ranges = append(l.arena.ranges,
-		arenaRange{start: uint32(start), endOffset: uint32(len(l.arena.buf)), nextIndex: c.firstRangeIndex})
-
-	c.firstRangeIndex = uint32(len(l.arena.ranges) - 1)
-	c.queuedBytes += len(l.arena.buf) - start
-}
-
-// endBatch completes the current batch of c, and leaves all further output unbatched. It does not
-// write the batch, because a close frame must not overtake the messages that Handler.Turn passes
-// on.
-func (l *loop) endBatch(c *conn) {
-	if c.firstRangeIndex != 0 && !c.hasFlag(flagUnbatched) {
-		l.arena.ranges[c.lastRangeIndex].endOffset = c.lastRangeEndOffset
-		l.prependBatchHeader(c)
-	}
-	c.flags |= flagUnbatched
 }
 
 // writeRanges writes the list of arena ranges that starts at index head to the socket, and adds the

@@ -30,6 +30,7 @@ type arena struct {
 type arenaRange struct {
 	start, endOffset uint32
 	nextIndex        uint32 // the index of the next range, or 0 at the end of the list
+	isFramed         bool   // on a batched WebSocket: the range is a control frame or a heartbeat, not messages
 }
 
 // push queues buf[start:end] for c.

@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 
 	"kleeblatt/internal/wamp"
 )
@@ -14,6 +15,104 @@ import (
 // autobahn-python writes and expects 0x18, because its source has "\30", which Python reads as
 // octal. Neither byte can occur in JSON, so the last byte of a batch shows which separator the
 // client uses, and the router then uses the same.
+
+// maxBatchBytes limits a binary batch with several messages. A browser sees no progress within a
+// WebSocket message, so the announcement of a large message must not share its batch.
+const maxBatchBytes = 16 << 10
+
+// pushWholeFrame queues the complete WebSocket frame in buf[start:] for c. If c is batched, the
+// frame goes between two batches.
+func (a *arena) pushWholeFrame(c *conn, start uint32) {
+	end := uint32(len(a.buf))
+	if c.framing != WebSocketBatched {
+		a.push(c, start, end)
+		return
+	}
+
+	c.queuedBytes += int(end - start)
+	a.pushRange(c, start, end)
+	a.ranges[c.lastRangeIndex].isFramed = true
+	a.buf = append(a.buf, 0) // a gap, so that the next message does not extend the range
+}
+
+// frameBatches divides the messages that are queued for c into batches, and puts a WebSocket header
+// in front of each. The caller must have stored the end of the last range.
+func (a *arena) frameBatches(c *conn) {
+	limit := maxBatchBytes
+	if c.encoding != encLengthPrefixed {
+		limit = math.MaxInt
+	}
+
+	previous := uint32(0)
+	for first := c.firstRangeIndex; first != 0; first = a.ranges[previous].nextIndex {
+		if a.ranges[first].isFramed {
+			previous = first
+			continue
+		}
+
+		last, size := a.delimitBatch(first, limit)
+		start := len(a.buf)
+		a.buf = appendHeader(a.buf, c.opcode, size)
+		c.queuedBytes += len(a.buf) - start
+
+		header := uint32(len(a.ranges))
+		a.ranges = append(a.ranges, arenaRange{start: uint32(start), endOffset: uint32(len(a.buf)), nextIndex: first})
+		if previous == 0 {
+			c.firstRangeIndex = header
+		} else {
+			a.ranges[previous].nextIndex = header
+		}
+		previous = last
+	}
+	c.lastRangeIndex = previous
+}
+
+// delimitBatch returns the last range and the size of the batch that begins with the range first.
+// It splits a range that exceeds the limit, whose messages must then have length prefixes. A batch
+// has at least one message.
+func (a *arena) delimitBatch(first uint32, limit int) (last uint32, size int) {
+	at := first
+	for at != 0 && !a.ranges[at].isFramed {
+		r := a.ranges[at]
+		rangeBytes := int(r.endOffset - r.start)
+		if rangeBytes > limit-size {
+			break
+		}
+		size += rangeBytes
+		last = at
+		at = r.nextIndex
+	}
+	if at == 0 || a.ranges[at].isFramed {
+		return last, size
+	}
+
+	r := a.ranges[at]
+	end := r.start
+	for end < r.endOffset {
+		messageBytes := 4 + binary.BigEndian.Uint32(a.buf[end:])
+		if size > 0 && int(messageBytes) > limit-size {
+			break
+		}
+		size += int(messageBytes)
+		end += messageBytes
+		last = at
+	}
+
+	if r.start < end && end < r.endOffset {
+		a.ranges[at] = arenaRange{start: r.start, endOffset: end, nextIndex: uint32(len(a.ranges))}
+		a.ranges = append(a.ranges, arenaRange{start: end, endOffset: r.endOffset, nextIndex: r.nextIndex})
+	}
+	return last, size
+}
+
+// endBatches frames the messages that are queued for c, and leaves all further output unbatched.
+func (a *arena) endBatches(c *conn) {
+	if c.firstRangeIndex != 0 && !c.hasFlag(flagUnbatched) {
+		a.ranges[c.lastRangeIndex].endOffset = c.lastRangeEndOffset
+		a.frameBatches(c)
+	}
+	c.flags |= flagUnbatched
+}
 
 // cutBatch splits off the first message of a batch that has passed checkBatch, or of the rest of
 // such a batch.

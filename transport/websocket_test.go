@@ -16,11 +16,12 @@ import (
 func TestTRP01SubprotocolNegotiated(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	for offer, want := range map[string]string{
-		"wamp.2.json":                             "wamp.2.json",
-		"wamp.2.cbor, wamp.2.json":                "wamp.2.cbor",
-		"foo, wamp.2.msgpack, wamp.2.cbor":        "wamp.2.msgpack",
-		"wamp.2.msgpack.batched, wamp.2.msgpack":  "wamp.2.msgpack.batched",
-		"wamp.2.ubjson,wamp.2.json.batched,other": "wamp.2.json.batched",
+		"wamp.2.json":                              "wamp.2.json",
+		"wamp.2.cbor, wamp.2.json":                 "wamp.2.cbor",
+		"foo, wamp.2.msgpack, wamp.2.cbor":         "wamp.2.msgpack",
+		"wamp.2.msgpack.batched, wamp.2.msgpack":   "wamp.2.msgpack.batched",
+		"wamp.2.msgpack.x_batched, wamp.2.msgpack": "wamp.2.msgpack.x_batched",
+		"wamp.2.ubjson,wamp.2.json.batched,other":  "wamp.2.json.batched",
 	} {
 		c := connect(t, s.Addrs()[0])
 		status, head := c.request("/ws", offer)

@@ -29,11 +29,16 @@ var messageNames = func() map[float64]string {
 	return names
 }()
 
+// batchedSubprotocol puts several MessagePack messages into one WebSocket message, each after its
+// length.
+const batchedSubprotocol = "wamp.2.msgpack.x_batched"
+
 // subprotocols maps the WebSocket subprotocols to their serializers.
 var subprotocols = map[string]wamp.Serializer{
-	"wamp.2.json":    wamp.JSON,
-	"wamp.2.msgpack": wamp.MsgPack,
-	"wamp.2.cbor":    wamp.CBOR,
+	"wamp.2.json":      wamp.JSON,
+	"wamp.2.msgpack":   wamp.MsgPack,
+	"wamp.2.cbor":      wamp.CBOR,
+	batchedSubprotocol: wamp.MsgPack,
 }
 
 // A message is a decoded WAMP message. Its values have the types that encoding/json uses.

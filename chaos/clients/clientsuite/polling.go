@@ -69,7 +69,7 @@ func (g *pollingGateway) dial(r *http.Request) (net.Conn, error) {
 			return
 		}
 
-		subprotocol := subprotocolOf(wamp.Serializer(handshake[1] & 0x0F))
+		subprotocol := "wamp.2." + wamp.Serializer(handshake[1]&0x0F).String()
 		socket, err := dialNode(r.Context(), fmt.Sprintf("ws://%s%s", g.proxy.listener.Addr(), path), subprotocol)
 		if err != nil {
 			return
@@ -82,15 +82,6 @@ func (g *pollingGateway) dial(r *http.Request) (net.Conn, error) {
 		copyFromWebSocket(transport, socket)
 	}()
 	return near, nil
-}
-
-func subprotocolOf(s wamp.Serializer) string {
-	for name, serializer := range subprotocols {
-		if serializer == s {
-			return name
-		}
-	}
-	return ""
 }
 
 func copyToWebSocket(to *webSocket, from *pipe.Conn) {

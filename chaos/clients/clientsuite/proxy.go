@@ -124,7 +124,7 @@ func (p *proxy) openTunnel(client net.Conn, url int, subprotocol string) (*tunne
 		node.conn.Close()
 		return nil, errDown
 	}
-	t := newTunnel(p, len(p.tunnels)+1, newSocket(client, node.serializer, false), node)
+	t := newTunnel(p, len(p.tunnels)+1, newSocket(client, subprotocol, false), node)
 	p.tunnels = append(p.tunnels, t)
 	return t, nil
 }

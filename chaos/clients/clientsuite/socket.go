@@ -3,6 +3,8 @@ package clientsuite
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -20,6 +22,7 @@ import (
 type webSocket struct {
 	conn       net.Conn
 	serializer wamp.Serializer
+	isBatched  bool
 	isClient   bool // it masks the frames that it writes
 
 	reader         io.Reader
@@ -29,8 +32,14 @@ type webSocket struct {
 	bytesPerSecond atomic.Int64 // limits the output, unless it is 0
 }
 
-func newSocket(conn net.Conn, s wamp.Serializer, isClient bool) *webSocket {
-	return &webSocket{conn: conn, serializer: s, isClient: isClient, reader: bufio.NewReader(conn)}
+func newSocket(conn net.Conn, subprotocol string, isClient bool) *webSocket {
+	return &webSocket{
+		conn:       conn,
+		serializer: subprotocols[subprotocol],
+		isBatched:  subprotocol == batchedSubprotocol,
+		isClient:   isClient,
+		reader:     bufio.NewReader(conn),
+	}
 }
 
 func dialNode(ctx context.Context, url, subprotocol string) (*webSocket, error) {
@@ -39,7 +48,7 @@ func dialNode(ctx context.Context, url, subprotocol string) (*webSocket, error) 
 	if err != nil {
 		return nil, err
 	}
-	return newSocket(conn, subprotocols[subprotocol], true), nil
+	return newSocket(conn, subprotocol, true), nil
 }
 
 // frameSizeLimit is above the size of any message that a node or a scenario sends.
@@ -110,12 +119,54 @@ func (s *webSocket) write(frame ws.Frame, record func()) {
 	}
 }
 
+// maxBatchBytes limits a batch of several messages.
+const maxBatchBytes = 16 << 10
+
+// split returns the encoded messages in the payload of a data frame.
+func (s *webSocket) split(payload []byte) (messages [][]byte, err error) {
+	if !s.isBatched {
+		return [][]byte{payload}, nil
+	}
+	if len(payload) == 0 {
+		return nil, errors.New("a batch is empty")
+	}
+
+	for rest := payload; len(rest) > 0; {
+		if len(rest) < 4 || int64(binary.BigEndian.Uint32(rest)) > int64(len(rest)-4) {
+			return nil, errors.New("a batch ends within a message")
+		}
+		end := 4 + int(binary.BigEndian.Uint32(rest))
+		messages = append(messages, rest[4:end])
+		rest = rest[end:]
+	}
+
+	if len(messages) > 1 && len(payload) > maxBatchBytes {
+		return nil, fmt.Errorf("a batch of %d messages has %d bytes, more than %d",
+			len(messages), len(payload), maxBatchBytes)
+	}
+	return messages, nil
+}
+
+// join returns the frame for encoded messages. Only a batched socket takes more than one.
+func (s *webSocket) join(messages ...[]byte) ws.Frame {
+	if s.serializer == wamp.JSON {
+		return ws.NewTextFrame(messages[0])
+	}
+	if !s.isBatched {
+		return ws.NewBinaryFrame(messages[0])
+	}
+
+	var batch []byte
+	for _, data := range messages {
+		batch = binary.BigEndian.AppendUint32(batch, uint32(len(data)))
+		batch = append(batch, data...)
+	}
+	return ws.NewBinaryFrame(batch)
+}
+
 func (s *webSocket) frameOf(m message) (ws.Frame, error) {
 	data, err := m.encode(s.serializer)
-	if s.serializer == wamp.JSON {
-		return ws.NewTextFrame(data), err
-	}
-	return ws.NewBinaryFrame(data), err
+	return s.join(data), err
 }
 
 // send returns an error only if the message cannot be encoded.

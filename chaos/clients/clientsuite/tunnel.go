@@ -38,42 +38,98 @@ func (t *tunnel) run() {
 	both.Wait()
 }
 
+// A relay forwards one direction of a tunnel. It keeps a batch together, unless a fault applies to
+// one of its messages.
+type relay struct {
+	*tunnel
+	direction  string
+	to         *webSocket
+	totalBytes int
+
+	// the messages of the current batch that have yet to be written
+	encoded [][]byte
+	decoded []message
+}
+
 func (t *tunnel) forward(direction string, from, to *webSocket) {
-	for total := 0; ; {
+	r := relay{tunnel: t, direction: direction, to: to}
+	for {
 		frame, err := from.read()
 		if err != nil {
 			break
 		}
-		total += len(frame.Payload)
-		if direction == directionReceives && t.proxy.shouldDisconnectAfter(total) {
+
+		isHeartbeat := direction == directionReceives && len(frame.Payload) == 0
+		if frame.Header.OpCode.IsControl() || isHeartbeat {
+			if !t.frozen.Load() {
+				to.write(frame, nil)
+			}
+			continue
+		}
+
+		messages, err := from.split(frame.Payload)
+		if err != nil {
+			t.proxy.recordEntry("cuts", t.connNumber, err.Error())
 			t.closeBothSides()
 			break
 		}
-		if t.frozen.Load() {
-			continue
+		for _, data := range messages {
+			r.forwardMessage(data)
 		}
-		isHeartbeat := direction == directionReceives && len(frame.Payload) == 0
-		if frame.Header.OpCode.IsControl() || isHeartbeat {
-			to.write(frame, nil)
-			continue
-		}
-		m := decodeMessage(from.serializer, frame.Payload)
-		released := t.nextRelease() // before the rule is taken, so that no release after that is missed
-		rule := t.proxy.takeRule(direction, t.connNumber, m)
-		if t.applyFaultRule(rule, direction, m, released) {
-			to.write(frame, func() { t.proxy.recordEntry(direction, t.connNumber, m...) })
-		}
-		if rule.fault == "cut_after" {
-			t.proxy.recordEntry("cuts", t.connNumber)
-			t.closeBothSides()
-		}
+		r.flush()
 	}
+
 	if direction == directionSends {
 		t.proxy.recordEntry("disconnects", t.connNumber)
 	}
 	if !t.frozen.Load() {
 		to.closeWrite()
 	}
+}
+
+// forwardMessage adds a message to the current batch, or applies a fault to it.
+func (r *relay) forwardMessage(data []byte) {
+	r.totalBytes += len(data)
+	if r.direction == directionReceives && r.proxy.shouldDisconnectAfter(r.totalBytes) {
+		r.flush()
+		r.closeBothSides()
+	}
+	if r.frozen.Load() {
+		return
+	}
+
+	m := decodeMessage(r.to.serializer, data)
+	released := r.nextRelease() // before the rule is taken, so that no release after that is missed
+	rule := r.proxy.takeRule(r.direction, r.connNumber, m)
+	if rule.fault != "" {
+		r.flush()
+	}
+
+	if r.applyFaultRule(rule, r.direction, m, released) {
+		r.encoded = append(r.encoded, data)
+		r.decoded = append(r.decoded, m)
+	}
+
+	if rule.fault == "cut_after" {
+		r.flush()
+		r.proxy.recordEntry("cuts", r.connNumber)
+		r.closeBothSides()
+	}
+}
+
+// flush writes the current batch, and records its messages.
+func (r *relay) flush() {
+	if len(r.encoded) == 0 {
+		return
+	}
+
+	r.to.write(r.to.join(r.encoded...), func() {
+		for _, m := range r.decoded {
+			r.proxy.recordEntry(r.direction, r.connNumber, m...)
+		}
+	})
+	r.encoded = nil
+	r.decoded = nil
 }
 
 // applyFaultRule applies a rule to a message, and reports whether to forward it.
