@@ -29,8 +29,6 @@ export interface ProviderProps extends Omit<Options, "wait" | "background" | "si
   urls: string | URL | (string | URL)[];
   /** Identifies the signed-in user. With null, the provider does not connect, and the hooks have the status "ended". */
   user?: string | number | null;
-  /** Makes `useSync` hooks without a `key` share the state of their topic, as in version 0.5. */
-  shareByTopic?: boolean;
   children?: ReactNode;
 }
 

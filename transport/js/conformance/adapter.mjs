@@ -203,8 +203,6 @@ const operations = {
       serializer,
       wait,
       background,
-      rotateUrls: command.rotate_urls,
-      shardBySession: command.shard_by_session,
       hideErrors: command.hide_errors,
       auth: auth?.token ? {ticket: () => new Callback(id, "token").result()} : auth,
       silenceTimeout: timers.silence,

@@ -23,6 +23,15 @@ export function asBytes(value: unknown): Uint8Array | undefined {
   return undefined;
 }
 
+/** Concatenates the first parts, whose total size is `size`. */
+export function concat(parts: Bytes[], size: number): Bytes {
+  if (parts[0].length === size) return parts[0];
+
+  const whole = new Uint8Array(size);
+  for (let i = 0, start = 0; start < size; start += parts[i++].length) whole.set(parts[i], start);
+  return whole;
+}
+
 export function toBase64(bytes: Uint8Array): string {
   let text = "";
   // A function call takes a limited number of arguments.

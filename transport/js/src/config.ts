@@ -10,16 +10,7 @@ import type {Dict} from "./protocol.ts";
 import {checkRuntime} from "./runtime.ts";
 import {Timing, timingKey} from "./timing.ts";
 
-type PlainOption =
-  | "wait"
-  | "background"
-  | "onstatus"
-  | "onnotrecorded"
-  | "signal"
-  | "rotateUrls"
-  | "longpoll"
-  | "shardBySession"
-  | "hideErrors";
+type PlainOption = "wait" | "background" | "onstatus" | "onnotrecorded" | "signal" | "longpoll" | "hideErrors";
 
 export interface Config extends Pick<api.Options, PlainOption> {
   urls: string[];

@@ -2,7 +2,7 @@ import type * as api from "../kleeblatt.js";
 import {type Dict, maxEvents} from "./protocol.ts";
 import {RecentSet} from "./recentset.ts";
 
-/** The detail `_ver` of a live event from a node before release 0.12. */
+/** The detail `_ver` of a live event whose version is unknown. */
 const unknownVersion = 1;
 /** How much the detail `_ver` grows in about a minute, which is the longest interval of newest. */
 const versionsPerMinute = 6e7;

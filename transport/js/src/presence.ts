@@ -185,7 +185,7 @@ export class Memberships {
     isRetryable = mayRetryRestore,
   ): Promise<void> {
     if (!connection.hasFeature("broker", "x_presence")) {
-      throw new WampError(featureNotSupported, `${connection.url} does not support presence: upgrade the node`);
+      throw new WampError(featureNotSupported, `${connection.url} does not support presence: use a kleeblatt node`);
     }
 
     const onresponse = ([, , id]: Message) => {

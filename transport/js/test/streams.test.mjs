@@ -1,4 +1,4 @@
-// The parts of resumable calls that the client suite cannot observe: the JavaScript API, memory limits and old nodes.
+// The parts of resumable calls that the client suite cannot observe: the JavaScript API and memory limits.
 import assert from "node:assert/strict";
 import {setMaxListeners} from "node:events";
 import {test} from "node:test";
@@ -244,24 +244,16 @@ test("runs finish when another client takes the procedure over, and fail when it
   assert(signals[0].aborted);
 });
 
-test("a reconnect skips nodes without streams, and accepts one in the end", async (t) => {
+test("a resumable registration ends after a reconnect to a router without streams", async (t) => {
   const proxy = await Proxy.start(t);
-  const session = await open(t, {url: proxy.url, serializer: "json", timing: {giveUpAfter: 1500}});
-  const uri = uniqueUri();
-  const registration = await session.register(uri, countTo, resumable);
+  const session = await open(t, {url: proxy.url, serializer: "json"});
+  const registration = await session.register(uniqueUri(), countTo, resumable);
 
-  let oldNodes = 2;
   const {parse} = JSON;
   t.mock.method(JSON, "parse", (/** @type {string} */ text, /** @type {any} */ reviver) => {
-    const isOldNode = text.startsWith("[2,") && oldNodes-- > 0;
-    return parse(isOldNode ? text.replace("x_run", "other") : text, reviver);
+    return parse(text.startsWith("[2,") ? text.replace("x_run", "other") : text, reviver);
   });
 
-  proxy.cut();
-  await until(() => oldNodes < 0 && session.status.state === "connected");
-  assert.equal(await session.stream(uri, [1]).result, "done");
-
-  oldNodes = Infinity;
   proxy.cut();
   assert.equal((await registration.ended)?.uri, "wamp.error.feature_not_supported");
   await session.call("wamp.session.count");

@@ -1,6 +1,6 @@
 // Chooses the tab that sends. A frozen tab keeps its Web Lock, so while records are pending, the
 // waiting tabs ping the holder, and take the lock if it does not respond. The pings have a channel
-// of their own, because version 0.4 takes any message for a change.
+// of their own, because the store takes any message for a change.
 
 import {ignore, Timers} from "../async.ts";
 
@@ -22,14 +22,9 @@ export class SenderLock {
     this.#owner = owner;
     this.#channel = new BroadcastChannel(`${name} sender`);
     this.#channel.onmessage = ({data}) => {
-      if (data === "pong") this.noteActivity();
+      if (data === "pong") this.#hasHeardHolder = true;
       else if (this.#isHolder) this.#pong().catch(ignore);
     };
-  }
-
-  /** Records a sign that the holder is running. */
-  noteActivity(): void {
-    this.#hasHeardHolder = true;
   }
 
   /**

@@ -110,14 +110,7 @@ export class Client implements SessionOwner {
 
   /** Returns the options of connect. Each function in them calls that of the latest render. */
   #options(): Options {
-    const {
-      urls: _urls,
-      user: _user,
-      shareByTopic: _shareByTopic,
-      onstatus: _onstatus,
-      children: _children,
-      ...options
-    } = this.props;
+    const {urls: _urls, user: _user, onstatus: _onstatus, children: _children, ...options} = this.props;
     const auth = options.auth && withLatestFunctions(() => this.props.auth!);
     return {...withLatestFunctions(() => this.props, options), auth};
   }

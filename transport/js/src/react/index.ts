@@ -158,9 +158,8 @@ export const usePresence: typeof api.usePresence = (topic, state) => {
 
 export const useSync: typeof api.useSync = (topic, {key, initial, ...options}) => {
   const {apply, refresh, timeout, spacing} = options;
-  const {shareByTopic} = useClient().props;
   const ownId = useId();
-  const owner = key === undefined && !shareByTopic ? ownId : "";
+  const owner = key === undefined ? ownId : "";
   const seed = initial === undefined ? undefined : ({status: "stale", state: initial, error: undefined} as const);
   return useTopic(synced, topic, [owner, key, !!apply, `${[refresh, timeout, spacing]}`], {options}, seed)[0];
 };

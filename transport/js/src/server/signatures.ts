@@ -1,7 +1,7 @@
 // Signs users' tokens, and verifies the router's requests as Standard Webhooks specifies. Both use HMAC-SHA256.
 
 import type {BackendOptions, TokenOptions, UserId} from "../../kleeblatt-server.js";
-import {type Bytes, fromBase64, randomToken, toBase64, utf8} from "../bytes.ts";
+import {type Bytes, concat, fromBase64, randomToken, toBase64, utf8} from "../bytes.ts";
 import {json} from "../json.ts";
 import {builtin} from "../runtime.ts";
 import {authidOf, checkKeys, required} from "./settings.ts";
@@ -72,19 +72,19 @@ function equalInConstantTime(expected: string, actual: string): boolean {
   return difference === 0;
 }
 
-/** Returns undefined if the body is too large. */
-async function readBody(request: Request): Promise<Blob | undefined> {
+/** Returns the prefix followed by the body, or undefined if the body is too large. */
+async function readBody(request: Request, prefix: Bytes): Promise<Bytes | undefined> {
   if (request.bodyUsed) {
     throw new TypeError("the request's body has been read already: pass the request before anything parses it");
   }
-  if (!request.body) return new Blob();
+  if (!request.body) return prefix;
 
   const reader = request.body.getReader();
-  const chunks: Bytes[] = [];
+  const chunks = [prefix];
   let size = 0;
   while (size <= maxBodyBytes) {
     const {done, value} = await reader.read();
-    if (done) return new Blob(chunks);
+    if (done) return concat(chunks, prefix.length + size);
     chunks.push(value);
     size += value.length;
   }
@@ -103,13 +103,14 @@ export async function verifiedBody(settings: BackendOptions, request: Request): 
     return new Response(`the timestamp is more than ${maxSkewSeconds} s off: synchronize the clocks`, {status: 401});
   }
 
-  const body = await readBody(request);
-  if (!body) return new Response(`the body has more than ${maxBodyBytes} bytes`, {status: 413});
+  const prefix = utf8(`${id}.${timestamp}.`);
+  const signed = await readBody(request, prefix);
+  if (!signed) return new Response(`the body has more than ${maxBodyBytes} bytes`, {status: 413});
 
-  const signed = new Uint8Array(await new Blob([`${id}.${timestamp}.`, body]).arrayBuffer());
   for (const secret of secrets) {
     const expected = `v1,${toBase64(await hmac(secret, signed))}`;
-    if (signatures.split(" ").some((signature) => equalInConstantTime(expected, signature))) return body.text();
+    const isSigned = signatures.split(" ").some((signature) => equalInConstantTime(expected, signature));
+    if (isSigned) return new TextDecoder().decode(signed.subarray(prefix.length));
   }
   return new Response("the signature is wrong: give the router and the backend the same secret", {status: 401});
 }

@@ -40,8 +40,7 @@ export class Synced<State> implements api.Synced<State> {
     this.#config = config;
 
     host.watchers.add(this.#onstatus);
-    // During an upgrade, a page may get its session from a node of version 0.5, which reports no obstacles.
-    host.obstacles?.watchers.add(this.#poll);
+    host.obstacles.watchers.add(this.#poll);
     this.#forgetSignal = onAbort(config.signal, this.close);
     if (!config.signal?.aborted) this.#start();
   }
@@ -112,7 +111,7 @@ export class Synced<State> implements api.Synced<State> {
 
   /** Loads nothing while the session retries the subscription after an exception in the authorizer. */
   #followObstacle(machine: Machine<State>, now: number): void {
-    const obstacle = this.#host.obstacles?.find(this.#topic, machine.isSubscribed || this.#isRestoring);
+    const obstacle = this.#host.obstacles.find(this.#topic, machine.isSubscribed || this.#isRestoring);
     machine.setObstacle(now, obstacle);
 
     if (machine.isSubscribed && isAuthorizerException(obstacle)) {
@@ -215,7 +214,7 @@ export class Synced<State> implements api.Synced<State> {
 
   #end(error?: Error): void {
     this.#host.watchers.delete(this.#onstatus);
-    this.#host.obstacles?.watchers.delete(this.#poll);
+    this.#host.obstacles.watchers.delete(this.#poll);
     this.#forgetSignal();
     this.#stop();
     this.#show({status: "ended", state: undefined, error});

@@ -37,7 +37,7 @@ class Supervisor {
   #child: any;
   #lines: AsyncIterator<string>;
   #exited: Promise<void>;
-  #failure = "kleeblatt testcluster has exited: it needs version 0.5, and log: true shows its output";
+  #failure = "kleeblatt testcluster has exited: log: true shows its output";
   #waiters = 0;
   /** The latest request. They are sent one at a time, so that the supervisor always notices the end of its input. */
   #latest: Promise<unknown> = Promise.resolve();

@@ -229,15 +229,10 @@ describe("a refused hook", () => {
   );
 });
 
-test.each([
-  [false, ["orders", "totals"]],
-  [true, ["orders", "orders"]],
-])("useSync without a key, with shareByTopic=%s", async (shareByTopic, states) => {
+test("useSync hooks without a key have their own states", async () => {
   const topic = uniqueUri();
-  const page = mount(() => ["orders", "totals"].map((state) => useSync(topic, {load: () => ({state})}).state), {
-    shareByTopic,
-  });
-  await eventually(page.value).toEqual(states);
+  const page = mount(() => ["orders", "totals"].map((state) => useSync(topic, {load: () => ({state})}).state));
+  await eventually(page.value).toEqual(["orders", "totals"]);
 });
 
 describe("a hidden hook", () => {

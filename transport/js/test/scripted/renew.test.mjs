@@ -19,7 +19,7 @@ globals.setTimeout = (f, ms, ...rest) => {
 
 /**
  * Runs a session for some virtual time. The token function returns its results in order, and then repeats the last one.
- * A lifetime of 0 stands for a node of version 0.2.
+ * A lifetime of 0 stands for a router that announces no expiry.
  */
 async function run(c, lifetime, duration, results) {
   now = 0;
@@ -79,7 +79,7 @@ await test("the same token is not sent, and the attempts end", async (c) => {
   assert.deepEqual({renewals, calls}, {renewals: [], calls: 12});
 });
 
-await test("there is no renewal at a node of version 0.2", async (c) => {
+await test("there is no renewal at a router that announces no expiry", async (c) => {
   assert.equal((await run(c, 0, Infinity, ["a", "b"])).calls, 1);
 });
 
