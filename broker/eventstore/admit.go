@@ -30,23 +30,14 @@ func (s *Store) BeginLivePublication(now int64, slot uint8, f *wire.Frame) {
 	s.currentDelivery = currentPublication{deliverySerial: s.currentDelivery.deliverySerial + 1, nodeSlot: slot}
 
 	if f.Flags&wire.FlagInReplayBuffer == 0 {
-		// The router's own events, testaments and events from nodes without an event store never
-		// have a number. Any other publication lacks one only if its source had not confirmed the
-		// subscription yet, and only early subscriptions get it.
-		s.currentDelivery.isUnbuffered = f.From.Session == 0 || f.Kind == wire.PublishTestament || s.isLegacyNode(slot)
+		// The router's own events and testaments never have a number. Any other publication lacks
+		// one only if its source had not confirmed the subscription yet, and only early
+		// subscriptions get it.
+		s.currentDelivery.isUnbuffered = f.From.Session == 0 || f.Kind == wire.PublishTestament
 	} else if feed := s.feedOf(f.Source()); feed != nil && !feed.hasEnded() {
 		s.currentDelivery.sourceFeed = feed
 		s.currentDelivery.publicationNumber = f.Number
 	}
-}
-
-func (s *Store) isLegacyNode(slot uint8) bool {
-	for _, o := range s.nodeList {
-		if o.Slot == slot && o.Up {
-			return o.isLegacy()
-		}
-	}
-	return false
 }
 
 // FinishLivePublication completes the delivery that BeginLivePublication started, and sends the

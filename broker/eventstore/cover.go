@@ -88,7 +88,7 @@ func (s *Store) CheckPositions() error {
 		}
 
 		for _, c := range r.uncovered.cursors {
-			if c.publicationNumber > 0 && r.query == nil {
+			if c.publicationNumber > 0 {
 				return fmt.Errorf("the sessions %v have read from %s, which their position lacks",
 					r.sessionIDs, c.nodeName())
 			}

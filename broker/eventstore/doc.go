@@ -230,7 +230,6 @@
 //	sealed    a source that has shut down gracefully, so that its head is final
 //	linger    the period for which a subscription is still kept after its last subscriber has left
 //	witness   a peer that was in contact with a node until it ended, and so has its final status
-//	legacy    a node of release 0.2 or earlier, which has no event store
 //
 // # Owners
 //

@@ -42,7 +42,7 @@ func (r *SessionReader) mayLackPredecessorOfSeenEvent(id uint64, f *wire.Frame) 
 		}
 
 		one := seenEventSet{entries: seen.entries[i : i+1]}
-		if e.Publication == f.ID || one.hasLaterEvent(f.ID) || one.highestSeenOfStream(ids, f.Once.N) > f.Once.N {
+		if e.Publication == f.ID || one.highestSeenOfStream(ids, f.Once.N) > f.Once.N {
 			return false
 		}
 	}

@@ -139,14 +139,6 @@ func (s *Store) updateSourceNode(o *sourceNode, n Node) {
 	ended := n.Ended && !previous.Ended
 	becameReachable := n.Up && !previous.Up
 
-	wasInterrupted := !previous.Ended && (lostFrames || ended) && !n.Left
-	if o.isLegacy() && wasInterrupted {
-		s.queueUpdateForAllReaders(func(r *SessionReader) {
-			r.addGapToAll(GapUnreachable, o.Name)
-			r.schedulePosition(0)
-		})
-	}
-
 	for _, f := range o.feedsByWorker {
 		switch {
 		case previous.Ended && !n.Ended && !f.sourceHasShutDown:

@@ -128,7 +128,7 @@ func (s *Store) takeCursorsForFetch(f *sourceFeed, want func(*sourceCursor) bool
 			continue
 		case want != nil && !want(c):
 			continue
-		case c.reader.query == nil && s.host.IsCongested(c.reader):
+		case s.host.IsCongested(c.reader):
 			s.delayFetch(c)
 			c.wakeMerge()
 		default:
@@ -173,11 +173,7 @@ func (s *Store) sendFetchRequest(f *sourceFeed, to *sourceNode, cursors []*sourc
 	for _, c := range cursors {
 		r := c.reader
 		e.writeUint(c.fetchesAfter())
-		if r.query != nil && c.publicationNumber == 0 {
-			e.writeAge(r.query.listEventsSince, s.now)
-		} else {
-			e.writeUint(0)
-		}
+		e.writeUint(0) // unused, but release 0.12 reads it
 
 		e.writeCount(len(r.subscriptions))
 		ids := make([]uint64, len(r.subscriptions))
@@ -239,7 +235,7 @@ func (s *Store) onFetchResponse(d *messageDecoder) {
 	}
 
 	f.lastPageAt = s.now
-	if o := q.targetNode; p.hasClock && o.ID != s.ownLog.source.Node {
+	if o := q.targetNode; o.ID != s.ownLog.source.Node {
 		o.clock.measure(q.firstSentAt, p.createdAt.nanos, s.now)
 		p.createdAt.clock = &o.clock
 	}

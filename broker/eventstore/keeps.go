@@ -22,8 +22,6 @@ const (
 	// without subscribers.
 	keptSubscriptionOverheadBytes  = 112
 	resumeGracePeriodOverheadBytes = 160
-	// LegacyKeepExtraBytes is how many more bytes release 0.3 charges for a kept subscription.
-	LegacyKeepExtraBytes = 272
 	// uriComponentBytes approximates the memory for one URI component of a pattern in Topics. At
 	// most maxURIComponents components are charged.
 	uriComponentBytes = 176

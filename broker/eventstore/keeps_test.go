@@ -77,8 +77,8 @@ func TestStartingNodeLearnsAllAbandonedTopics(t *testing.T) {
 		old.KeepForNode(second, s.Element(), 2, false)
 	}
 	old.KeepForWorker(second, topic, 0, true) // this one is in the table
-	old.LinkUp(second, 1, "2", 2, minEventStoreProtocol, false)
-	starting.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false)
+	old.LinkUp(second, 1, 2, false)
+	starting.LinkUp(second, 1, 1, false)
 	deliver := func(from, to *Roster) (bytes int) {
 		for _, m := range from.Messages() {
 			bytes += len(m.Bytes)
@@ -94,7 +94,7 @@ func TestStartingNodeLearnsAllAbandonedTopics(t *testing.T) {
 		}
 		if steps == 3 { // a false alarm that the starting node does not notice, so it sends no new hello
 			old.LinkDown(second, 1)
-			old.LinkUp(second, 1, "2", 2, minEventStoreProtocol, true)
+			old.LinkUp(second, 1, 2, true)
 		}
 		if old.IsListingPending(1) {
 			old.ContinueListing(second, 1)

@@ -313,17 +313,6 @@ func recordsAfter(records []*publicationRecord, n uint64) []*publicationRecord {
 	return records[sort.Search(len(records), func(i int) bool { return records[i].number > n }):]
 }
 
-// lastNumberBefore returns the publication number of a subscription's last record from before the
-// time at, or 0.
-func (l *publicationLog) lastNumberBefore(key uint64, at int64) uint64 {
-	if b := l.buffersBySubscriptionKey[key]; b != nil {
-		if i := sort.Search(len(b.records), func(i int) bool { return b.records[i].timeNanos >= at }); i > 0 {
-			return b.records[i-1].number
-		}
-	}
-	return 0
-}
-
 // forEachRecordAfter calls the function take for each record of the given subscriptions whose
 // number is above cursor, in order and once per record, until take returns false. It returns the
 // publication number up to which take has accepted all such records.

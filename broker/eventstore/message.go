@@ -45,8 +45,8 @@ const (
 	fromWorkerOffset = 4
 	headerBytes      = 13
 
-	// minEventStoreProtocol is the first link protocol with these messages.
-	minEventStoreProtocol = 3
+	// messageFormat is the first byte of every message; see wire.IsSequenced.
+	messageFormat = 3
 	// AllWorkers addresses every worker of a node.
 	AllWorkers = 0xff
 )
@@ -56,9 +56,6 @@ var errMalformedMessage = errors.New("eventstore: malformed message")
 // Address is the destination of a message: a node by its local slot (0 is this node), and a worker
 // or AllWorkers.
 type Address struct{ Slot, Worker uint8 }
-
-// ProtocolHasEventStore reports whether a peer with this link protocol has an event store.
-func ProtocolHasEventStore(version uint8) bool { return version >= minEventStoreProtocol }
 
 // AddressedWorkers returns the workers that a message is addressed to, on a node with count
 // workers. The result is empty for a message to the Roster.
@@ -92,7 +89,7 @@ func MarkFetchRefused(fetch []byte) []byte {
 type messageEncoder struct{ buf []byte }
 
 func (e *messageEncoder) beginMessage(t messageType, from wire.Source, to uint8) {
-	e.buf = append(e.buf[:0], minEventStoreProtocol, byte(wire.EventStoreMessage), byte(t), to, from.Worker)
+	e.buf = append(e.buf[:0], messageFormat, byte(wire.EventStoreMessage), byte(t), to, from.Worker)
 	e.writeID(from.Node)
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"kleeblatt/internal/route/wire"
-	"kleeblatt/internal/wamp"
 )
 
 // ErrInvalidReceipt is returned for a receipt (the signed acknowledgement of an x_once publication)
@@ -16,14 +15,12 @@ var ErrInvalidReceipt = errors.New("the receipt is corrupt, or was not issued by
 
 // OnceStream is a publisher's x_once stream during one session.
 type OnceStream struct {
-	store        *Store
-	receiptScope string // the value that binds the stream's receipts to its name, realm and user
-	streamID     uint64
-	// the first of the stream's consecutive publication ids, used only with Nodes.ConsecutiveIDs
-	firstConsecutiveID uint64
-	idGenerator        streamIDGenerator
-	currentIDBlock     uint64 // the block (see streamIDGenerator.idBlockOf) of the latest hashed publication id
-	blockFirstID       uint64 // the lowest id of currentIDBlock; 0 before the first id
+	store          *Store
+	receiptScope   string // the value that binds the stream's receipts to its name, realm and user
+	streamID       uint64
+	idGenerator    streamIDGenerator
+	currentIDBlock uint64 // the block (see streamIDGenerator.idBlockOf) of the latest hashed publication id
+	blockFirstID   uint64 // the lowest id of currentIDBlock; 0 before the first id
 	// dependencies are the stream's earlier publications through other workers, which subscribers
 	// must get first.
 	dependencies []wire.OnceStreamDependency
@@ -45,11 +42,10 @@ func (s *Store) NewOnceStream(scope string, name []byte) *OnceStream {
 	digest := s.signer.sign(purposeStreamName, scope, name)
 	id := binary.BigEndian.Uint64(digest)
 	return &OnceStream{
-		store:              s,
-		receiptScope:       string(digest[16:]),
-		streamID:           id,
-		firstConsecutiveID: binary.BigEndian.Uint64(digest[8:]),
-		idGenerator:        s.idGeneratorOf(id),
+		store:        s,
+		receiptScope: string(digest[16:]),
+		streamID:     id,
+		idGenerator:  s.idGeneratorOf(id),
 	}
 }
 
@@ -140,10 +136,6 @@ func (s *OnceStream) AssignPublicationID(now int64, f *wire.Frame, n uint64) {
 
 // publicationID returns the id of the stream's n-th publication.
 func (s *OnceStream) publicationID(n uint64) uint64 {
-	if s.store.rosterView.Nodes.ConsecutiveIDs {
-		return (s.firstConsecutiveID+n)%wamp.MaxID + 1
-	}
-
 	if block := s.idGenerator.idBlockOf(n + 1); s.blockFirstID == 0 || block != s.currentIDBlock {
 		s.currentIDBlock = block
 		s.blockFirstID = s.idGenerator.firstIDOfBlock(block)
@@ -167,7 +159,6 @@ func (s *Store) SignReceipt(x *OnceStream, n, number uint64, historyClock int64)
 	e.writeDependency(wire.OnceStreamDependency{Source: s.ownLog.source, Number: number, N: n + 1})
 	e.writeBytes(s.signAsNode(s.ownLog.source.Node, purposeReceiptProof, x.receiptScope, e.buf))
 
-	// The clock follows the proof, where releases 0.3 and 0.4 ignore it.
 	historyClock = max(historyClock, x.historyClock)
 	if historyClock > 0 {
 		e.writeUint(uint64(historyClock))

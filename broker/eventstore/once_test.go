@@ -14,10 +14,8 @@ func idOf(n *testNode, number uint64) uint64 {
 
 // greet links a to b, which a knows in this slot.
 func greet(a, b *testNode, slot uint8) {
-	a.roster.LinkUp(a.now, slot, b.roster.localNodeRecord().Name, b.roster.localNodeRecord().ID, minEventStoreProtocol,
-		false)
-	b.roster.LinkUp(b.now, slot, a.roster.localNodeRecord().Name, a.roster.localNodeRecord().ID, minEventStoreProtocol,
-		false)
+	a.roster.LinkUp(a.now, slot, b.roster.localNodeRecord().ID, false)
+	b.roster.LinkUp(b.now, slot, a.roster.localNodeRecord().ID, false)
 	for range 3 {
 		for _, direction := range [][2]*testNode{{a, b}, {b, a}} {
 			for _, m := range direction[0].roster.Messages() {
@@ -26,31 +24,6 @@ func greet(a, b *testNode, slot uint8) {
 				}
 			}
 			direction[1].run(0)
-		}
-	}
-}
-
-func TestPublicationIDsAreCountedOnlyWhileAnOlderNodeMayHaveThem(t *testing.T) {
-	a := newTestNode(1, DefaultMaxBytes)
-	old := newTestNode(2, DefaultMaxBytes)
-	late := newTestNode(3, DefaultMaxBytes)
-	hashed := idOf(a, 2)
-	if hashed == idOf(a, 1)+1 || hashed != idOf(late, 2) {
-		t.Fatalf("the ids are %d and %d, and a retry on another node has %d", idOf(a, 1), hashed, idOf(late, 2))
-	}
-	old.roster.localNodeRecord().HashesIDs = false
-	greet(a, old, 1)
-	counted := idOf(a, 1) + 1
-	a.roster.Ended(a.now, 1, true, 0)
-	greet(a, late, 2) // it has never met the older node
-	for _, n := range []*testNode{a, late} {
-		n.run(publishRetryPeriod - second)
-		if got := idOf(n, 2); got != counted {
-			t.Errorf("a retry gets the id %d instead of the older node's %d", got, counted)
-		}
-		n.run(2 * second)
-		if got := idOf(n, 2); got != hashed {
-			t.Errorf("after the upgrade the id is %d instead of %d", got, hashed)
 		}
 	}
 }

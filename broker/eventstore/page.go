@@ -25,10 +25,8 @@ type fetchResponsePage struct {
 	// keptKeys are the requested keys that are in publicationLog.alwaysKeptKeys, sorted. The source
 	// itself adds those whose last lost event it has buffered and evicted.
 	keptKeys []uint64
-	// createdAt is on the responder's clock if hasClock is set. Releases up to 0.10 do not send
-	// theirs, and the times then rest on the page's arrival.
+	// createdAt is on the responder's clock.
 	createdAt eventTime
-	hasClock  bool
 }
 
 // clone returns a page that does not refer to the received message.
@@ -103,7 +101,7 @@ func (w *pageWriter) tryAddRecord(r *publicationRecord) bool {
 // onFetch responds to a fetch with a page that has the results of as many cursors as fit. A source
 // sends the page in the same link lane as its publications. So the page arrives after all
 // publications that the source has numbered so far, and before all later ones.
-func (s *Store) onFetch(t messageType, from Address, requester *sourceNode, d *messageDecoder) {
+func (s *Store) onFetch(t messageType, from Address, d *messageDecoder) {
 	serial := d.readUint()
 	source := d.readSource()
 
@@ -127,20 +125,17 @@ func (s *Store) onFetch(t messageType, from Address, requester *sourceNode, d *m
 	e.writeTimedNumber(l.bufferingGuaranteedFrom, s.now)
 
 	w := pageWriter{byteLimit: s.config.PageBytes, remainingDeliveries: maxSliceDeliveries}
-	if requester != nil && requester.slicesPages && from.Slot != 0 {
+	if from.Slot != 0 {
 		w.remainingDeliveries = maxPageDeliveries
 	}
 
 	var keys, kept []uint64
 	for len(d.unread) > 0 && !refused && !w.isFull {
 		cursor := d.readUint()
-		since := d.readTime(s.now)
+		d.readUint() // unused
 		keys = keys[:0]
 		for range d.readCount() {
 			keys = append(keys, d.readID())
-		}
-		if since < s.now && len(keys) > 0 {
-			cursor = l.lastNumberBefore(keys[0], since)
 		}
 
 		kept = l.appendAlwaysKept(kept, keys)
@@ -246,16 +241,9 @@ func (d *messageDecoder) readPage(now int64) (p fetchResponsePage) {
 	}
 	p.keptKeys = d.readTrailingIDs()
 
-	p.createdAt.nanos = now
-	p.hasClock = len(d.unread) > 0
-	if p.hasClock {
-		p.createdAt.nanos = int64(d.readUint())
-	}
+	p.createdAt.nanos = int64(d.readUint())
 	for i := range p.records {
-		age := now - p.records[i].timeNanos
-		if p.hasClock {
-			age += int64(d.readUintUpTo(999)) * microsecond
-		}
+		age := now - p.records[i].timeNanos + int64(d.readUintUpTo(999))*microsecond
 		p.records[i].publishedAt.nanos = p.createdAt.nanos - age
 	}
 

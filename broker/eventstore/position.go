@@ -38,10 +38,10 @@ type Position struct {
 	unverifiedSessionIDs     []uint64 // the session ids whose signature could not be checked
 	latestSessionsUnverified bool     // the signature of the latest session ids could not be checked
 
-	subscriptionIDs []uint64 // the subscription ids, sorted
-	cursors         []*sourceCursor
-	hasEndedByNode  map[uint64]bool // for every incarnation in the position, whether it had ended
-	legacyNodeIDs   []uint64        // incarnations without an event store that had not ended
+	subscriptionIDs     []uint64 // the subscription ids, sorted
+	cursors             []*sourceCursor
+	hasEndedByNode      map[uint64]bool // for every incarnation in the position, whether it had ended
+	hasNodeWithoutStore bool            // the position was issued beside a node that buffered no events
 	// there were too many sourceCursor.skipUpTo entries to encode, so the cursors were advanced
 	// past them
 	skipsTruncated bool
@@ -226,9 +226,7 @@ func (p *Position) readCursors(d *messageDecoder, now int64) {
 
 		firstWorker := d.readUintUpTo(topics.MaxWorkers - 1)
 		workerCount := d.readUintUpTo(topics.MaxWorkers - firstWorker)
-		if workerCount == 0 && !ended {
-			p.legacyNodeIDs = append(p.legacyNodeIDs, id)
-		}
+		p.hasNodeWithoutStore = p.hasNodeWithoutStore || (workerCount == 0 && !ended)
 
 		var previous uint64
 		for w := range workerCount {

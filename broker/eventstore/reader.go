@@ -52,7 +52,6 @@ type SessionReader struct {
 	outageReports     []outageReport
 	resume            *resumeProgress // the state of the resume in progress; nil once it is complete
 	merge             *replayMerge    // set while the replays of a resume are merged
-	query             *runningQuery   // set if the reader serves get_events instead of a session
 	positionSchedule
 }
 
@@ -455,9 +454,7 @@ func (r *SessionReader) applyFetchResponse(
 	fromSource bool,
 ) {
 	s := r.store
-	if r.query != nil {
-		r.query.recordLosses(c, p, result, fromSource)
-	} else if !r.skipLostEvents(c, p, result, fromSource) {
+	if !r.skipLostEvents(c, p, result, fromSource) {
 		c.blockedByReplicaGap = true
 		s.makeCursorAwaitSource(c)
 		return
@@ -503,10 +500,6 @@ func (r *SessionReader) applyFetchResponse(
 	for _, i := range result.recordIndexes {
 		rec := &p.records[i]
 		if rec.number <= c.publicationNumber {
-			continue
-		}
-		if r.query != nil {
-			r.query.collectEvent(c, rec)
 			continue
 		}
 
@@ -579,9 +572,6 @@ func (r *SessionReader) finishPage(c *sourceCursor, readUpTo, head uint64, fromS
 
 	caughtUp := fromSource && !c.startIsUnconfirmed && readUpTo == head
 	switch {
-	case caughtUp && r.query != nil:
-		c.sourceFullyRead = true
-		r.queueResumeCheck()
 	case caughtUp && f.receivedUpTo <= head && !c.skipsLaterEvents():
 		// The reader becomes live only if no frame has arrived since the page, because it has
 		// ignored such frames. A history can also be ahead of a delayed page, and only the cursor

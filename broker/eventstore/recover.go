@@ -167,7 +167,7 @@ func (s *Store) startReplicaQuery(f *sourceFeed) (due int64) {
 	}
 
 	for _, o := range s.nodeList {
-		if o.Up && !o.isLegacy() {
+		if o.Up {
 			v.awaitedNodes = append(v.awaitedNodes, o)
 			e := s.beginMessage(msgReplicaQuery, replicaWorker(f.Source, o))
 			e.writeUint(v.requestSerial)

@@ -71,7 +71,7 @@ func (r *Roster) chooseReplicas() {
 	for _, m := range r.nodeRecords[1:] {
 		isCurrentReplica := slices.Contains(self.Replicas, m.ID)
 		switch due := m.DownSince + replicaReplacementDelay; {
-		case m.isLegacy() || m.Ended || m.stability.isSuspended:
+		case m.Ended || m.stability.isSuspended:
 			continue
 		case m.Up:
 			candidates = append(candidates, m)
@@ -178,7 +178,7 @@ func (r *Roster) dropOutdatedReplicaSets() {
 	for _, m := range r.nodeRecords[1:] {
 		due := m.peerLeaseEndsAt
 		leaseHasEnded := !m.Up && r.now >= due
-		if m.isLegacy() || m.Ended || !m.wasLinked || leaseHasEnded {
+		if m.Ended || !m.wasLinked || leaseHasEnded {
 			continue
 		}
 

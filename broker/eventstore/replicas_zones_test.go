@@ -22,9 +22,9 @@ func newZonedRoster(t *testing.T) *zonedRoster {
 func (r *zonedRoster) link(id uint64, zone string) {
 	name := fmt.Sprint(id)
 	peer := NewRoster(RosterConfig{ID: id, Name: name, Zone: zone, Workers: 1})
-	peer.LinkUp(r.now, 1, "self", 100, minEventStoreProtocol, false)
+	peer.LinkUp(r.now, 1, 100, false)
 	r.SetPeerZone(r.now, uint8(id), zone)
-	r.LinkUp(r.now, uint8(id), name, id, minEventStoreProtocol, false)
+	r.LinkUp(r.now, uint8(id), id, false)
 	for _, m := range peer.Messages() {
 		if err := r.Receive(r.now, uint8(id), m.Bytes, 0); err != nil {
 			r.t.Fatal(err)

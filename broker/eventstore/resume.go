@@ -36,8 +36,6 @@ type Result struct {
 	ReplayedEvents    uint64
 	Complete          bool // no gap notice so far has reported missing events
 	HasPendingSources bool // some source has not been read to its end yet; its events or a gap notice will follow
-	// Events is the result of a Query.
-	Events []Event
 }
 
 // resumeProgress is the state of a reader until the result of its resume is sent.
@@ -218,14 +216,12 @@ func (r *SessionReader) restoreFromPosition(p *Position) {
 	}
 
 	for _, o := range s.nodeList {
-		ended, known := p.hasEndedByNode[o.ID]
+		_, known := p.hasEndedByNode[o.ID]
 		switch {
-		case ended && o.isLegacy(), !known && o.Ended && o.EndedAt < issuedAt-nodeRecordRetention/2:
+		case !known && o.Ended && o.EndedAt < issuedAt-nodeRecordRetention/2:
 			// The node had ended before the position was issued, so the client has missed none of
 			// its events since.
 			continue
-		case o.isLegacy(): // it has no replay buffers
-			r.addGapToAll(GapUnreachable, o.Name)
 		default:
 			for _, f := range o.feedsByWorker {
 				if r.cursors[f.Source] == nil {
@@ -235,10 +231,8 @@ func (r *SessionReader) restoreFromPosition(p *Position) {
 		}
 	}
 
-	for _, id := range p.legacyNodeIDs {
-		if s.nodesByID[id] == nil {
-			r.addGapToAll(GapUnreachable, "")
-		}
+	if p.hasNodeWithoutStore {
+		r.addGapToAll(GapUnreachable, "")
 	}
 
 	for _, c := range r.cursors {
@@ -313,7 +307,7 @@ func (r *SessionReader) finishResumeIfReady() {
 			continue
 		}
 		result.HasPendingSources = true
-		if r.query == nil && s.isSkipped(c.sourceFeed) { // a query gets no events after its result
+		if s.isSkipped(c.sourceFeed) {
 			continue
 		}
 		if (c.sourceFeed == nil || c.sourceFeed.expectsEventsOrGapSoon(s.now)) && s.now-x.startedAt < resumeTimeout {
@@ -324,9 +318,6 @@ func (r *SessionReader) finishResumeIfReady() {
 		return
 	}
 
-	if r.query != nil {
-		r.query.fillResult(r, &result)
-	}
 	result.Complete = !x.lostEvents && !x.sourceUnreachable
 
 	s.stats.Resumed += uint64(x.resumedSubscriptionCount)
@@ -340,9 +331,6 @@ func (r *SessionReader) finishResumeIfReady() {
 	r.sendPosition()
 	if !r.isClosed {
 		s.host.CompleteResume(r, result)
-	}
-	if r.query != nil {
-		r.Close()
 	}
 }
 

@@ -18,9 +18,6 @@ const (
 	// maxNodeRecords bounds the incarnations that are remembered. Beyond it, the one with the
 	// oldest contact is dropped.
 	maxNodeRecords = 4 * topics.MaxNodes
-	// publishRetryPeriod is how long after a node's end its clients may retry the publications that
-	// they sent to it.
-	publishRetryPeriod = minute
 )
 
 // RosterConfig configures a Roster.
@@ -99,9 +96,6 @@ type Roster struct {
 	mayServe          func(name string) bool
 	isServing         bool
 	publishingStopped bool
-	// usesConsecutiveIDs is the current value of Nodes.ConsecutiveIDs. It changes at about the same
-	// time on all nodes, because they exchange the times at which nodes have ended.
-	usesConsecutiveIDs bool
 
 	now             int64
 	publicationBase timedPublicationNumber // the RosterView.Base and the time of the last view
@@ -119,13 +113,11 @@ func NewRoster(c RosterConfig) *Roster {
 	self := &nodeRecord{
 		Node: Node{
 			Status: Status{
-				ID:          c.ID,
-				Secret:      c.Secret,
-				Name:        c.Name,
-				Workers:     c.Workers,
-				Version:     1,
-				HashesIDs:   true,
-				slicesPages: true,
+				ID:      c.ID,
+				Secret:  c.Secret,
+				Name:    c.Name,
+				Workers: c.Workers,
+				Version: 1,
 			},
 			Up:      true,
 			Met:     true,
@@ -186,10 +178,9 @@ func (r *Roster) View() *RosterView {
 
 	if r.nodes == nil {
 		r.nodes = &Nodes{
-			All:            make([]Node, 0, len(r.nodeRecords)),
-			Replicas:       r.localNodeRecord().Replicas,
-			Sealing:        r.publishingStopped,
-			ConsecutiveIDs: r.usesConsecutiveIDs,
+			All:      make([]Node, 0, len(r.nodeRecords)),
+			Replicas: r.localNodeRecord().Replicas,
+			Sealing:  r.publishingStopped,
 		}
 		r.nodes.AckFrom, r.nodes.Alone = r.replicaSets.acknowledgingReplicas()
 		// A client can reach a worker that still has a view from the node's start. It has to wait
@@ -260,7 +251,6 @@ func (r *Roster) pruneNodesAndChooseReplicas() {
 	r.endSuspensions()
 	r.chooseReplicas()
 	r.dropOutdatedReplicaSets()
-	r.choosePublicationIDScheme()
 }
 
 // renewRecordOfAbsentNode postpones the expiry of a record while its node may have publishers. It
@@ -278,29 +268,6 @@ func (r *Roster) renewRecordOfAbsentNode(m *nodeRecord) {
 		m.lastContact = r.now
 	}
 	r.wakeAt = machine.EarlierDeadline(r.wakeAt, m.lastContact+interval)
-}
-
-// choosePublicationIDScheme decides whether x_once publications get consecutive ids, as in release
-// 0.3, or hashed ids. Consecutive ids are needed while a node of that release runs, and for
-// publishRetryPeriod after it has ended.
-func (r *Roster) choosePublicationIDScheme() {
-	needsConsecutiveIDs := false
-	for _, m := range r.nodeRecords {
-		switch due := m.EndedAt + publishRetryPeriod; {
-		case m.HashesIDs || m.isLegacy():
-			continue
-		case !m.Ended:
-			needsConsecutiveIDs = true
-		case r.now < due:
-			needsConsecutiveIDs = true
-			r.wakeAt = machine.EarlierDeadline(r.wakeAt, due)
-		}
-	}
-
-	if needsConsecutiveIDs != r.usesConsecutiveIDs {
-		r.usesConsecutiveIDs = needsConsecutiveIDs
-		r.invalidateNodes()
-	}
 }
 
 func (r *Roster) findNodeRecord(id uint64) *nodeRecord {
@@ -458,7 +425,7 @@ func (r *Roster) setSubscribers(x *keptSubscription, nodes topics.NodeSet, worke
 
 // LinkUp records that the link to the peer in slot has connected. incarnation identifies the
 // process at the other end.
-func (r *Roster) LinkUp(now int64, slot uint8, name string, incarnation uint64, version uint8, resumed bool) {
+func (r *Roster) LinkUp(now int64, slot uint8, incarnation uint64, resumed bool) {
 	r.now = now
 	l := &r.links[slot]
 	m := l.peer
@@ -479,14 +446,8 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, incarnation uint64, 
 	}
 
 	l.incarnation = incarnation
-	l.isUp = ProtocolHasEventStore(version)
+	l.isUp = true
 	l.awaitsReply = true
-	if !l.isUp {
-		m = r.findNodeRecord(incarnation)
-		if m == nil {
-			m = r.addNodeRecord(Status{ID: incarnation, Name: name})
-		}
-	}
 
 	if m != nil {
 		if !resumed && m.wasLinked {
@@ -496,12 +457,10 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, incarnation uint64, 
 		r.markNodeUp(slot, m)
 	}
 
-	if l.isUp && l.forwardingStopped {
+	if l.forwardingStopped {
 		r.sendDropNoticeForAllWorkers(slot)
 	}
-	if l.isUp {
-		r.sendStatus(slot, statusHello, true, nil)
-	}
+	r.sendStatus(slot, statusHello, true, nil)
 
 	r.pruneNodesAndChooseReplicas()
 }
@@ -675,7 +634,7 @@ func (r *Roster) sendDropNoticeForAllWorkers(slot uint8) {
 // peer in slot. It queues a msgLiveEventsDropped, which makes the peer's readers fetch the missing
 // events.
 func (r *Roster) Dropped(slot, worker uint8) {
-	if l := &r.links[slot]; !l.workersWithDropNoticeSent.Has(int(worker)) && l.peer != nil && !l.peer.isLegacy() {
+	if l := &r.links[slot]; !l.workersWithDropNoticeSent.Has(int(worker)) && l.peer != nil {
 		l.workersWithDropNoticeSent.Add(int(worker))
 		var e messageEncoder
 		e.beginMessage(msgLiveEventsDropped, wire.Source{Node: r.localNodeRecord().ID, Worker: worker}, AllWorkers)

@@ -23,9 +23,9 @@ func TestWitnessNeedsTheCurrentStatus(t *testing.T) {
 		a := newTestNode(1, DefaultMaxBytes)
 		b := newTestNode(2, DefaultMaxBytes)
 		link := func(resumed, status bool) {
-			a.roster.LinkUp(a.now, 1, "2", 2, minEventStoreProtocol, resumed)
+			a.roster.LinkUp(a.now, 1, 2, resumed)
 			a.roster.Contact(a.now, 1, a.now)
-			b.roster.LinkUp(b.now, 1, "1", 1, minEventStoreProtocol, resumed)
+			b.roster.LinkUp(b.now, 1, 1, resumed)
 			for _, m := range a.roster.Messages() {
 				if err := b.roster.Receive(b.now, 1, m.Bytes, 0); err != nil {
 					t.Fatal(err)
@@ -90,8 +90,8 @@ func TestSubscriberDisconnectsBetweenTheListAndTheTables(t *testing.T) {
 	a, starting := newTestNode(1, DefaultMaxBytes).roster,
 		NewRoster(RosterConfig{ID: 2, Name: "2", Workers: 1, Now: second})
 	deliver := func(from, to *Roster) { deliverStatuses(t, from, 1, to, 1) }
-	a.LinkUp(second, 1, "2", 2, minEventStoreProtocol, false)
-	starting.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false)
+	a.LinkUp(second, 1, 2, false)
+	starting.LinkUp(second, 1, 1, false)
 	deliver(starting, a)
 	a.KeepForWorker(second, topic, 0, false)
 	for starting.TablesReceived(second, 1); starting.Greeting(); deliver(starting, a) {
@@ -109,8 +109,8 @@ func TestSubscriberMovesWhileANodeStarts(t *testing.T) {
 		a := newTestNode(1, DefaultMaxBytes).roster
 		greet := func(slot uint8, name string) *Roster {
 			peer := NewRoster(RosterConfig{ID: uint64(slot), Name: name, Workers: 1, Now: second})
-			a.LinkUp(second, slot, name, uint64(slot), minEventStoreProtocol, false)
-			for peer.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false); peer.Greeting(); {
+			a.LinkUp(second, slot, uint64(slot), false)
+			for peer.LinkUp(second, 1, 1, false); peer.Greeting(); {
 				deliverStatuses(t, peer, 1, a, slot)
 				deliverStatuses(t, a, slot, peer, 1)
 			}
@@ -146,8 +146,8 @@ func TestSlowlyFlappingLinkDelaysAcknowledgementsForAtMost10s(t *testing.T) {
 	for _, upTime := range []int64{4600 * millisecond, 6600 * millisecond} {
 		a, b := newTestNode(1, DefaultMaxBytes).roster,
 			NewRoster(RosterConfig{ID: 2, Name: "2", Workers: 1, Now: second})
-		a.LinkUp(second, 1, "2", 2, minEventStoreProtocol, false)
-		for b.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false); b.Greeting(); deliverStatuses(t, a, 1, b, 1) {
+		a.LinkUp(second, 1, 2, false)
+		for b.LinkUp(second, 1, 1, false); b.Greeting(); deliverStatuses(t, a, 1, b, 1) {
 			deliverStatuses(t, b, 1, a, 1)
 		}
 		a.SetServing()
@@ -157,7 +157,7 @@ func TestSlowlyFlappingLinkDelaysAcknowledgementsForAtMost10s(t *testing.T) {
 			now := 2*second + step + waited
 			switch waited % (upTime + step) {
 			case 0:
-				a.LinkUp(now, 1, "2", 2, minEventStoreProtocol, true)
+				a.LinkUp(now, 1, 2, true)
 			case upTime:
 				a.LinkSilent(now, 1)
 			}

@@ -102,14 +102,14 @@ func (r *SessionReader) removeExpired() {
 }
 
 func (r *SessionReader) schedulePosition(delay int64) {
-	if at := r.store.now + delay; r.query == nil && (r.nextPositionAt == 0 || at < r.nextPositionAt) {
+	if at := r.store.now + delay; r.nextPositionAt == 0 || at < r.nextPositionAt {
 		r.nextPositionAt = max(at, 1)
 		r.store.scheduleReaderCheck(r, r.nextPositionAt)
 	}
 }
 
 func (r *SessionReader) sendPosition() {
-	if r.isClosed || r.query != nil {
+	if r.isClosed {
 		return
 	}
 
@@ -206,14 +206,7 @@ func (s *Store) tickReaders() {
 func (s *Store) positionIntervals() (busy, quiet int64) {
 	grace := s.config.ResumeGrace
 	quiet = min(SubscriptionKeepDuration(grace)-grace-maxPositionLateness, idlePositionInterval)
-	busy = min(quiet, positionInterval)
-
-	for _, o := range s.nodeList {
-		if !o.Ended && !o.isLegacy() && !o.HashesIDs { // release 0.3 keeps a subscription for one grace period only
-			return busy, busy
-		}
-	}
-	return busy, quiet
+	return min(quiet, positionInterval), quiet
 }
 
 // schedulePeriodicPositions schedules the periodic positions, so that a client's position stays

@@ -3,18 +3,15 @@ package eventstore
 import "testing"
 
 func TestQuietInterval(t *testing.T) {
-	current := Node{Status: Status{Workers: 1, HashesIDs: true}}
+	current := Node{Status: Status{Workers: 1}}
 	for name, c := range map[string]struct {
 		grace int64
 		peer  Node
 		want  int64
 	}{
-		"default":            {30, current, 58},
-		"short grace":        {3, current, 4},
-		"long grace":         {60, current, 60},
-		"release 0.3":        {30, Node{Status: Status{Workers: 1}}, 10},
-		"release 0.3, ended": {30, Node{Status: Status{Workers: 1}, Ended: true}, 58},
-		"release 0.2":        {30, Node{}, 58},
+		"default":     {30, current, 58},
+		"short grace": {3, current, 4},
+		"long grace":  {60, current, 60},
 	} {
 		s := New(Config{ResumeGrace: c.grace * second}, nil)
 		s.nodeList = []*sourceNode{{Node: current}, {Node: c.peer}}

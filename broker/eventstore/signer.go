@@ -71,7 +71,7 @@ func (s *signer) decodeToken(p signaturePurpose, scope string, text []byte) (bod
 // The parts of a token that could harm other clients therefore carry this second signature.
 func (s *Store) signAsNode(node uint64, p signaturePurpose, scope string, body []byte) []byte {
 	o := s.nodesByID[node]
-	if o == nil || o.isLegacy() {
+	if o == nil {
 		return nil
 	}
 

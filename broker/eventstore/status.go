@@ -83,7 +83,9 @@ func (e *messageEncoder) writeNodeRecord(m *nodeRecord, now int64) {
 	e.writeUint(m.Version)
 	e.writeUint(m.Debt)
 	e.writeIDs(m.Replicas)
-	e.writeFlags(m.Leaving, m.Ended, m.Left, m.Witnessed && m.Ended, m.HashesIDs, m.slicesPages)
+	// Without the last two flags, release 0.12 would use predictable publication ids and small
+	// pages.
+	e.writeFlags(m.Leaving, m.Ended, m.Left, m.Witnessed && m.Ended, true, true)
 	e.writeAge(m.Started, now)
 	if m.Up {
 		e.writeUint(0)
@@ -100,7 +102,7 @@ func (d *messageDecoder) readNodeRecord(now int64) (m nodeRecord) {
 	m.Version = d.readUint()
 	m.Debt = d.readUint()
 	m.Replicas = d.readIDs()
-	d.readFlags(&m.Leaving, &m.Ended, &m.Left, &m.Witnessed, &m.HashesIDs, &m.slicesPages)
+	d.readFlags(&m.Leaving, &m.Ended, &m.Left, &m.Witnessed)
 	m.Started = d.readTime(now)
 	m.lastContact = d.readTime(now)
 	return m
@@ -132,9 +134,11 @@ func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) e
 	if d.hasFailed || t != msgStatus || len(records) == 0 {
 		return errMalformedMessage
 	}
-	if records[0].isLegacy() || records[0].ID == r.localNodeRecord().ID {
+	if records[0].Workers == 0 || records[0].ID == r.localNodeRecord().ID {
 		return errMalformedMessage
 	}
+	// replicaWorker divides by that number.
+	records = slices.DeleteFunc(records, func(m nodeRecord) bool { return m.Workers == 0 })
 
 	l := &r.links[slot]
 	if !l.isUp { // the link is down, so apply only the reports about other nodes, which are not sent again

@@ -371,7 +371,7 @@ func (s *Store) sendLatestNumber() {
 	e.writeFlags(s.ownLog.sourceHasShutDown)
 
 	for _, o := range s.nodeList {
-		if o.Up && !o.isLegacy() {
+		if o.Up {
 			s.sendEncodedMessage(o.Slot, s.sourceLane())
 		}
 	}
@@ -439,7 +439,7 @@ func (s *Store) dispatchMessage(slot uint8, msg []byte) error {
 
 	switch t {
 	case msgFetch, msgFetchRefused, msgFetchFromReplica:
-		s.onFetch(t, Address{slot, from.Worker}, s.nodesByID[from.Node], d)
+		s.onFetch(t, Address{slot, from.Worker}, d)
 	case msgFetchResponse:
 		s.onFetchResponse(d)
 	case msgLatestNumber:

@@ -228,8 +228,8 @@ func TestAcknowledgingReplicas(t *testing.T) {
 func linked() (a *testNode, messages [][]byte) {
 	a, b := newTestNode(1, DefaultMaxBytes), newTestNode(2, DefaultMaxBytes)
 	a.resume(nil)
-	a.roster.LinkUp(a.now, 1, "2", 2, minEventStoreProtocol, false)
-	b.roster.LinkUp(b.now, 1, "1", 1, minEventStoreProtocol, false)
+	a.roster.LinkUp(a.now, 1, 2, false)
+	b.roster.LinkUp(b.now, 1, 1, false)
 	for range 6 {
 		for _, direction := range [][2]*testNode{{a, b}, {b, a}} {
 			from := direction[0]
@@ -296,29 +296,4 @@ func FuzzToken(f *testing.F) {
 			t.Errorf("the next position cannot be read: %v", err)
 		}
 	})
-}
-
-// A client of 0.2 counts the age from when it asks, so a query that was delayed starts too late.
-func TestDelayedQueryListsTheEventsAfterTheLastOneReceived(t *testing.T) {
-	n := newTestNode(1, DefaultMaxBytes)
-	var ids []uint64
-	for range 5 {
-		n.publish(topic.key(), 10)
-		ids = append(ids, n.store.ownLog.latestNumber%wamp.MaxID)
-	}
-	n.run(3 * second)
-	n.store.StartQuery(n.now, Query{
-		SubscriptionKey: topic.key(),
-		MaxAgeNanos:     3*second - 50*millisecond,
-		ReceivedIDs:     ids[:2],
-		ReserveMemory:   func(int) bool { return true },
-	})
-	n.run(0)
-	var got []uint64
-	for _, e := range n.result.Events {
-		got = append(got, e.ID)
-	}
-	if !slices.Equal(got, ids[1:]) || !n.result.Complete {
-		t.Errorf("got %v, complete %v; want %v", got, n.result.Complete, ids[1:])
-	}
 }

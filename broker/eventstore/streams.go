@@ -28,8 +28,7 @@ type onceStreamState struct {
 // streamProgress is the comparable part of an onceStreamState.
 type streamProgress struct {
 	id uint64 // wire.OnceStreamPosition.Stream; idInPositions until a restored stream is used
-	// idInPositions is the opaque id under which the stream appears in positions: its pseudonym, or
-	// its id if nodes of release 0.3 must recognize it.
+	// idInPositions is the opaque id under which the stream appears in positions: its pseudonym.
 	idInPositions       uint64
 	highestDeliveredSeq uint64 // the highest wire.OnceStreamPosition.N that was delivered
 	// the publications with wire.OnceStreamPosition.N in (skippedAfter, skippedUpTo] may have been
@@ -133,7 +132,7 @@ func (r *SessionReader) hasSeenLaterEvent(x *onceStreamState, f *wire.Frame) boo
 		x.highestSeqSeenByClient = max(x.highestSeqSeenByClient, r.receivedEvents.highestSeenOfStream(ids, n))
 		x.seenEventsSearchedUpTo = (ids.idBlockOf(n)+1)<<publicationIDIndexBits - ids.numberOffset - 1
 	}
-	return x.highestSeqSeenByClient > f.Once.N || r.receivedEvents.hasLaterEvent(f.ID)
+	return x.highestSeqSeenByClient > f.Once.N
 }
 
 // SeenEvent is an event that a client has received since its last position.
@@ -160,10 +159,6 @@ type seenEventEntry struct {
 	order      SeenOrder // 0 for an event of this session
 	wasMatched bool
 }
-
-// maxConsecutiveIDDistance is how far apart two publication ids may be and still count as belonging
-// to one stream.
-const maxConsecutiveIDDistance = 1 << 20
 
 func compareSeenEvents(e seenEventEntry, x SeenEvent) int {
 	return cmp.Or(cmp.Compare(e.Publication, x.Publication), cmp.Compare(e.Subscription, x.Subscription))
@@ -211,13 +206,6 @@ func (s *seenEventSet) matchSeenEvent(subscription, publication uint64, reusable
 func (s *seenEventSet) hasPublication(publication uint64) bool {
 	i, _ := slices.BinarySearchFunc(s.entries, SeenEvent{Publication: publication}, compareSeenEvents)
 	return i < len(s.entries) && s.entries[i].Publication == publication
-}
-
-// hasLaterEvent reports whether the set has a later publication of the same x_once stream. It works
-// only if the ids of a stream are consecutive, see Nodes.ConsecutiveIDs.
-func (s *seenEventSet) hasLaterEvent(publication uint64) bool {
-	i, _ := slices.BinarySearchFunc(s.entries, SeenEvent{Publication: publication + 1}, compareSeenEvents)
-	return i < len(s.entries) && s.entries[i].Publication-publication <= maxConsecutiveIDDistance
 }
 
 // isSettled reports whether the event has arrived again, or never will because it was volatile. The

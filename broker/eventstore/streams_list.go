@@ -144,11 +144,7 @@ func (l *streamList) editCurrent(id uint64, s *Store) *onceStreamState {
 // identifyLast sets the ids of the last entry's draft.
 func (l *streamList) identifyLast(draft *onceStreamState, id uint64, s *Store) *onceStreamState {
 	draft.id = id
-	draft.idInPositions = id
-	if !s.rosterView.Nodes.ConsecutiveIDs {
-		draft.idInPositions = s.searchForCurrentStream(id).pseudonym
-	}
-
+	draft.idInPositions = s.searchForCurrentStream(id).pseudonym
 	l.tags[len(l.tags)-1] = tagOf(draft.idInPositions)
 	return draft
 }

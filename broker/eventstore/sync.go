@@ -105,7 +105,7 @@ func (s *Store) awaitsSync(o *sourceNode) bool {
 	return o.canConfirmSync() && (o.Up || s.now-o.DownSince < SyncTimeout)
 }
 
-func (n *sourceNode) canConfirmSync() bool { return n.Slot != 0 && !n.isLegacy() && !n.Ended }
+func (n *sourceNode) canConfirmSync() bool { return n.Slot != 0 && !n.Ended }
 
 // SyncConfirmed reports whether every reachable node has sent a confirmation since RequestSync
 // returned t.

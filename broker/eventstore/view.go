@@ -34,17 +34,13 @@ type Nodes struct {
 	OtherZoneReplicas []uint64
 	Alone             bool
 	Sealing           bool // this node has stopped publishing and is about to exit
-	// ConsecutiveIDs is true if the publication ids of an x_once stream must be consecutive, as in
-	// release 0.3, instead of hashed. A retry must get the same id as its original, which a node of
-	// that release may have accepted.
-	ConsecutiveIDs bool
 }
 
 // Status is the information that a node announces about itself.
 type Status struct {
 	ID      uint64 // the random id of the node's incarnation
 	Name    string
-	Workers int // the number of workers; 0 for a node of release 0.2 or earlier, which has no event store
+	Workers int
 	// Secret signs the parts of tokens that must not be forgeable even if the cluster has no
 	// identity secret. Only nodes learn it.
 	Secret  string
@@ -55,11 +51,6 @@ type Status struct {
 	// Earlier ones may have been acknowledged by former replicas, or without one.
 	Debt    uint64
 	Leaving bool // the node is shutting down
-	// HashesIDs is true if the node supports hashed x_once publication ids, which release 0.3 does
-	// not. See Nodes.ConsecutiveIDs.
-	HashesIDs bool
-	// slicesPages is false for releases before 0.7, which deliver a whole page in one step.
-	slicesPages bool
 }
 
 // Node is an incarnation that this node knows of.
@@ -83,8 +74,6 @@ type Node struct {
 	// field is then known to be the node's final status.
 	Witnessed bool
 }
-
-func (n *Node) isLegacy() bool { return n.Workers == 0 }
 
 // Topics is the set of subscriptions that a node keeps. All of its workers share it.
 type Topics struct {

@@ -77,7 +77,7 @@ func (r *Roster) Refused(now int64, slot uint8, closedAfter int64) {
 	switch m := r.links[slot].peer; {
 	case m == nil:
 		return
-	case m.isLegacy() || m.hasClosedDuringLease(now, closedAfter):
+	case m.hasClosedDuringLease(now, closedAfter):
 		r.Ended(now, slot, false, closedAfter)
 	case !m.Ended && !m.refusesConnections:
 		m.refusesConnections = true

@@ -17,8 +17,8 @@ func TestOldStatusMakesNoWitness(t *testing.T) {
 			}
 		}
 		connect := func(resumed bool) {
-			a.LinkUp(now, 1, "2", 2, minEventStoreProtocol, resumed)
-			b.LinkUp(now, 1, "1", 1, minEventStoreProtocol, resumed)
+			a.LinkUp(now, 1, 2, resumed)
+			b.LinkUp(now, 1, 1, resumed)
 			a.Contact(now, 1, now)
 		}
 		connect(false)

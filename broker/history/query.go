@@ -4,10 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
-	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 )
 
@@ -90,30 +88,4 @@ func startsAtUnknownPublication(q *topics.HistoryQuery, events []*topics.History
 		return id != 0 && !slices.ContainsFunc(events, func(e *topics.HistoryEvent) bool { return e.ID == id })
 	}
 	return unknown(q.AfterID) || unknown(q.FromID)
-}
-
-// RespondFromReplay is like Respond for clients of release 0.2, which resume by requesting the last
-// seconds of events from the replay buffers. epoch is the Unix time in milliseconds that
-// corresponds to an event time of zero in result.
-func RespondFromReplay(q *route.Query, match wamp.Match, epoch int64, result eventstore.Result) *route.Response {
-	return &route.Response{Incomplete: !result.Complete, ReportComplete: true, Make: func() route.Response {
-		var events []*topics.HistoryEvent
-		for _, e := range result.Events {
-			// Omit events that are addressed by session id. The client's earlier session ids in
-			// q.Was are not authenticated, so they must not grant access to such events.
-			h := parseEvent(epoch+e.PublishedAt/1e6, 0, e.Frame)
-			if h != nil && !FiltersBySessionID(&h.Filter) && !isExcludedFromReplay(q, h) {
-				events = append(events, h)
-			}
-		}
-		return encodeSelectedEvents(q, match, events)
-	}}
-}
-
-// isExcludedFromReplay reports whether the caller published an event itself with exclude_me, or the
-// event belongs to another realm whose subscription has the same eventstore.Key.
-func isExcludedFromReplay(q *route.Query, e *topics.HistoryEvent) bool {
-	var f wire.Frame
-	return f.Parse(wamp.UnsafeBytes(e.Body)) != nil || wamp.UnsafeString(f.Realm) != q.Realm ||
-		(f.Flags&wire.FlagExcludeMe != 0 && slices.Contains(q.Was, f.From.Session))
 }

@@ -162,7 +162,6 @@ func topRankedNodes(name string, nodes []placement.Node) []string {
 	key := topics.Hash(name)
 	var choice placement.Choice[string]
 	for _, node := range nodes {
-		choice.IgnoreZones = choice.IgnoreZones || node.IgnoresZones
 		choice.Consider(node.Name, node.Zone, topics.Prefers(topics.Hash(node.Name), key))
 	}
 	names, n := choice.Holders()

@@ -192,7 +192,7 @@ func nodesNamed(names ...string) (nodes []placement.Node) {
 	return nodes
 }
 
-func TestReplicasAreInDifferentZonesUnlessANodeIgnoresThem(t *testing.T) {
+func TestReplicasAreInDifferentZones(t *testing.T) {
 	replicasAmong := func(nodes ...placement.Node) *history.Replicas {
 		k := history.NewReplicas(nodes[0], nil, nil)
 		k.SetPeers(1, nodes[1:])
@@ -202,18 +202,12 @@ func TestReplicasAreInDifferentZonesUnlessANodeIgnoresThem(t *testing.T) {
 	a2 := placement.Node{Name: "a2", Zone: "a"}
 	a3 := placement.Node{Name: "a3", Zone: "a"}
 	b1 := placement.Node{Name: "b1", Zone: "b"}
-	old := placement.Node{Name: "old", IgnoresZones: true}
 	zoned := replicasAmong(a1, a2, a3, b1)
-	mixed := replicasAmong(a1, a2, a3, b1, old)
-	onOldNode := replicasAmong(nodesNamed("old", "a1", "a2", "a3", "b1")...)
 	for i := range 100 {
 		name := fmt.Sprint("h", i)
 		if now, later := zoned.ReplicasOf(name),
 			zoned.ReplicasAfterLeaving(name); !slices.Contains(now, "b1") || !slices.Contains(later, "b1") {
 			t.Errorf("%s is on %v, and on %v after a1 has left", name, now, later)
-		}
-		if got, want := mixed.ReplicasOf(name), onOldNode.ReplicasOf(name); !slices.Equal(got, want) {
-			t.Errorf("%s is on %v, but the older node expects it on %v", name, got, want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func TestMutantsCanBePlanted(t *testing.T) {
 		t.Errorf("the tables list %d mutants, want at least 40", len(mutants))
 	}
 
-	if _, err := mutatedSources(filepath.Join("..", ".."), slices.Concat(mutants, furtherChanges)); err != nil {
+	if _, err := mutatedSources(filepath.Join("..", ".."), mutants); err != nil {
 		t.Errorf("planting the mutants in the current source failed: %v", err)
 	}
 
@@ -31,12 +31,6 @@ func TestMutantsCanBePlanted(t *testing.T) {
 			t.Errorf("%s: the description %q also belongs to an earlier mutant", m.file, m.bugDescription)
 		}
 		named[m.bugDescription] = true
-	}
-
-	for _, m := range furtherChanges {
-		if !named[m.bugDescription] {
-			t.Errorf("%s has a further change for %q, which is not a mutant", m.file, m.bugDescription)
-		}
 	}
 
 	for description := range killingRunsByMutant {

@@ -36,7 +36,7 @@ const (
 
 // prepare writes the overlay to dir, and builds the simulator there if a chosen mutant needs it.
 func (mt *mutationTest) prepare(ctx context.Context, dir string, chosen []mutant) error {
-	sources, err := mutatedSources(mt.moduleRoot, slices.Concat(chosen, furtherChanges))
+	sources, err := mutatedSources(mt.moduleRoot, chosen)
 	if err != nil {
 		return err
 	}

@@ -98,16 +98,7 @@ type Query struct {
 
 	Retained *RetainedQuery      // the arguments of a query about retained events
 	History  topics.HistoryQuery // selects the events for QueryHistoryEvents and QueryLastEvents
-	// Ago is a time span in milliseconds. If it is not zero, QueryHistoryEvents reads the events
-	// published within that span from the replay buffers instead of the history.
-	Ago int64
-	// Had holds the ids of the last publications that the caller received, and Was holds the ids of
-	// the caller's earlier sessions. Both are used only when the query reads the replay buffers.
-	Had, Was []uint64
-	// Prepared is a response that the worker has already built, and that only needs to be encoded.
-	// It may be nil.
-	Prepared *Response
-	Wait     time.Duration // how long the response may wait for other nodes
+	Wait     time.Duration       // how long the response may wait for other nodes
 
 	InBackground bool // QueryRecheckUser does not wait for the authorizers
 	// IgnoredArguments describes the surplus positional arguments of a revocation or recheck, for

@@ -155,8 +155,7 @@
 // The worker hosts an eventstore.Store (recovery.go). It marks subscriptions as kept
 // (recovery_keep.go), starts them (recovery_start.go, recovery_early.go), holds a session's events
 // back until it resumes (recovery_resume.go), delays PUBLISHED until a replica has the event
-// (recovery_acks.go) and tracks x_once streams (publish_once.go, publish_late.go). Clients of
-// release 0.2 instead request the events of the last so many milliseconds (recovery_byage.go).
+// (recovery_acks.go) and tracks x_once streams (publish_once.go, publish_late.go).
 //
 // # Near peers
 //

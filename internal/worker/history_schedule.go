@@ -216,9 +216,6 @@ func (rs *readScheduler) needsPause(slot uint32, s *sessionReads) bool {
 
 func (rs *readScheduler) start(c *dealer.Call, r *scheduledRead) {
 	q := *r.query // the cluster loop owns the query of an attempt
-	if q.Ago > 0 {
-		q.Ago += (rs.worker.now - r.calledAt + int64(time.Millisecond) - 1) / int64(time.Millisecond)
-	}
 
 	rs.restartTimeout(c, r)
 	if !rs.startRead(c, &q) {

@@ -1,18 +1,10 @@
 package worker
 
 import (
-	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/session/crossing"
-	"kleeblatt/internal/wamp"
 )
-
-// ageQueryResultBytes is what a read with the keyword "ago" reserves to start. Its events are
-// charged as they arrive.
-const ageQueryResultBytes = 1 << 20
-
-const ageQueryNeedsSubscriptionText = "only subscribers can request missed events; subscribe first"
 
 // schedule passes a call that reads past events to the readScheduler.
 func (rs *readScheduler) schedule(c *dealer.Call, q *route.Query, requestBytes int, callerTimeout int64) {
@@ -21,10 +13,7 @@ func (rs *readScheduler) schedule(c *dealer.Call, q *route.Query, requestBytes i
 	r := &scheduledRead{callID: c.ID, query: q, requestBytes: requestBytes, callerTimeout: callerTimeout}
 	realm := w.sessions.sessions[slot].realm
 
-	if q.Ago > 0 {
-		r.largestResultBytes = ageQueryResultBytes
-		r.suffersFromContention = true
-	} else if plain := realm.History(q.ID); plain != nil && q.Kind == route.QueryHistoryEvents {
+	if plain := realm.History(q.ID); plain != nil && q.Kind == route.QueryHistoryEvents {
 		r.largestResultBytes = int64(plain.WithDefaults().Bytes)
 		r.suffersFromContention = true
 	} else {
@@ -43,16 +32,10 @@ func (rs *readScheduler) startRead(c *dealer.Call, q *route.Query) bool {
 	w := rs.worker
 	slot := uint32(c.Caller)
 	id := c.ID
-	switch {
-	case q.Ago > 0 && !w.subscribers.Has(q.ID, broker.Slot(slot)):
-		w.endCallWithError(c, wamp.ErrNoSuchSubscription, ageQueryNeedsSubscriptionText)
-	case q.Ago > 0:
-		w.eventRecovery.historyReads.queryEventsByAge(w.now, c, q, w.subscriptionsByID.get(q.ID))
-	case q.Kind == route.QueryLastEvents:
-		q.URI = w.subscribedTopic(slot, q.ID)
+	q.URI = w.subscribedTopic(slot, q.ID)
+	if q.Kind == route.QueryLastEvents {
 		w.eventRecovery.historyReads.beginLastEventsCall(w.now, c, q)
-	default:
-		q.URI = w.subscribedTopic(slot, q.ID)
+	} else {
 		w.emitEffect(Effect{Kind: FxQuery, Query: q, Token: id})
 	}
 	return w.outgoingCalls.FindByID(id) != nil

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
@@ -478,10 +477,6 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 			text = defaultErrors[err].text
 		}
 		w.endCallWithError(c, err, w.textWithQuotedName(errorPrefixByMessageType[wamp.Call], m.URI, ": ", text))
-		return
-	}
-	if q.Ago > 0 && !w.subscribers.Has(q.ID, broker.Slot(slot)) {
-		w.endCallWithError(c, wamp.ErrNoSuchSubscription, ageQueryNeedsSubscriptionText)
 		return
 	}
 

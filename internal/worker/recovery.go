@@ -264,9 +264,6 @@ func (w *Worker) onPositionTooLarge(r *eventstore.SessionReader) {
 
 func (h *storeHost) CompleteResume(r *eventstore.SessionReader, result eventstore.Result) {
 	w := h.worker
-	if w.eventRecovery.historyReads.onReplayRead(r, result) {
-		return
-	}
 
 	x := w.resumableSessionOf(r.SessionSlot)
 	for _, id := range x.retainedSubscriptionsAwaitingReplay {

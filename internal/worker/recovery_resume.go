@@ -580,3 +580,20 @@ func (w *Worker) onResumeLimitTimer(t timer) {
 				"client accepts; accept larger messages, or keep fewer subscriptions")
 	}
 }
+
+// readIDs reads a list of at most limit ids.
+func readIDs(v any, limit int) (ids []uint64, ok bool) {
+	list, ok := v.([]any)
+	if !ok || len(list) > limit {
+		return nil, false
+	}
+
+	for _, v := range list {
+		id, isNumber := v.(uint64)
+		if !isNumber || !wamp.ValidID(id) {
+			return nil, false
+		}
+		ids = append(ids, id)
+	}
+	return ids, true
+}

@@ -18,12 +18,7 @@ import (
 	"kleeblatt/transport/link"
 )
 
-const (
-	// peerProtocolVersion is the link protocol version that the imitated peers announce. Later
-	// versions require an event store, which these peers lack.
-	peerProtocolVersion = 2
-	peerTickInterval    = 10 * time.Millisecond
-)
+const peerTickInterval = 10 * time.Millisecond
 
 // peer imitates a cluster node with many sessions. It accepts a link from the real node under test,
 // gossips its own routing table entries, and ignores everything else.
@@ -62,11 +57,10 @@ func newPeer(ctx context.Context, index, peers, sessions int, seeds []string) (*
 	p.sessions = imitatedSessions{peerIndex: index, peerCount: peers}
 	p.gossipMachine = gossip.New(gossip.Config{Name: name, Life: incarnation, Rand: rand.Uint64, Told: true})
 	p.link = link.New(link.Config{
-		Self:       name,
-		Peer:       realNodeName,
-		Life:       link.Life(incarnation),
-		Nonce:      rand.Uint64,
-		VersionMax: peerProtocolVersion,
+		Self:  name,
+		Peer:  realNodeName,
+		Life:  link.Life(incarnation),
+		Nonce: rand.Uint64,
 	})
 	p.gossipDriver = machine.Driver[gossip.Input, gossip.Effect]{Step: p.gossipMachine.Step, Exec: p.execGossip}
 	p.linkDriver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.execLink}
@@ -79,7 +73,7 @@ func newPeer(ctx context.Context, index, peers, sessions int, seeds []string) (*
 	var err error
 	p.swim, err = swim.New(swim.Config{
 		Name: name, BindAddr: "127.0.0.1:0", Seeds: seeds, OnEvent: func(swim.Event) {},
-		Tags: swim.Tags{Life: swim.Life(incarnation), LinkAddr: p.address, Proto: peerProtocolVersion, Directory: "r"},
+		Tags: swim.Tags{Life: swim.Life(incarnation), LinkAddr: p.address, Proto: link.ProtocolMax, Directory: "r"},
 	})
 	if err != nil {
 		p.disconnect()
@@ -224,13 +218,12 @@ func (p *peer) execLink(e *link.Effect) {
 		}
 	case link.FxUp:
 		p.feedGossip(gossip.Input{
-			Kind:     gossip.InLink,
-			Name:     realNodeName,
-			Life:     gossip.Life(e.Life),
-			Version:  e.Version,
-			Protocol: peerProtocolVersion,
-			Up:       true,
-			Resumed:  e.Resumed,
+			Kind:    gossip.InLink,
+			Name:    realNodeName,
+			Life:    gossip.Life(e.Life),
+			Version: e.Version,
+			Up:      true,
+			Resumed: e.Resumed,
 		})
 	case link.FxSuspect:
 		p.feedGossip(gossip.Input{Kind: gossip.InLinkSuspect, Name: realNodeName})

@@ -19,9 +19,6 @@ import (
 //
 //	request:  the bucket in 1 byte, the first hash of the page, and the hashes of the sender's items; each hash has 8 bytes
 //	response: the first hash of the next page or 0, and the items that the sender lacks
-//
-// A peer before 0.7 gets wire.RequestHandoffState, which returns whole buckets, and only the
-// retained events without an owner.
 
 const (
 	hashBytes = 8
@@ -35,7 +32,6 @@ const (
 type exchange struct {
 	*Handover
 	peer      peer.Info
-	kind      wire.RequestKind
 	buckets   []byte                        // the buckets that have yet to be requested
 	ownHashes [tables.HandoffBuckets][]byte // the encoded hashes of this node's items in those buckets
 	theirs    tables.HandoffDigests
@@ -46,17 +42,10 @@ type exchange struct {
 // done once, possibly before it returns.
 func (h *Handover) Fetch(p peer.Info, done func(error)) { h.newExchange(p).run(done) }
 
-func (h *Handover) newExchange(p peer.Info) *exchange {
-	if peer.ReleaseOf(p).IsBefore(peer.Release07) {
-		return &exchange{Handover: h, peer: p, kind: wire.RequestHandoffState}
-	}
-	return &exchange{Handover: h, peer: p, kind: wire.RequestCompareHandoff}
-}
-
-func (e *exchange) isLegacy() bool { return e.kind == wire.RequestHandoffState }
+func (h *Handover) newExchange(p peer.Info) *exchange { return &exchange{Handover: h, peer: p} }
 
 func (e *exchange) run(done func(error)) {
-	e.host.Call(e.peer.Name, e.kind, nil, peer.RequestTimeout, func(response []byte, err error) {
+	e.host.Call(e.peer.Name, wire.RequestCompareHandoff, nil, peer.RequestTimeout, func(response []byte, err error) {
 		if err != nil {
 			done(err)
 			return
@@ -68,7 +57,7 @@ func (e *exchange) run(done func(error)) {
 
 // eachOwnItem calls f for the items of this node that the peer's digests would cover.
 func (e *exchange) eachOwnItem(f itemFunc) {
-	e.eachRetainedEvent(e.isLegacy(), f)
+	e.config.Retention.EachWithHash(f)
 	e.config.Directory.EachInherited(e.host.Now(), f.withHash)
 }
 
@@ -81,7 +70,7 @@ func (e *exchange) fetchDifferingBuckets(done func(error)) {
 		}
 	}
 
-	if len(e.buckets) > 0 && !e.isLegacy() {
+	if len(e.buckets) > 0 {
 		e.eachOwnItem(func(b *tables.HandoffItem, hash uint64) {
 			if differs(b.Share()) {
 				e.ownHashes[b.Share()] = binary.BigEndian.AppendUint64(e.ownHashes[b.Share()], hash)
@@ -109,12 +98,8 @@ func (e *exchange) fetchRemainingBuckets(done func()) {
 }
 
 func (e *exchange) fetchPages(bucket byte, firstHash uint64, done func()) {
-	body := []byte{bucket}
-	if !e.isLegacy() {
-		body = append(binary.BigEndian.AppendUint64(body, firstHash), e.ownHashes[bucket]...)
-	}
-
-	e.host.Call(e.peer.Name, e.kind, body, pageTimeout, func(response []byte, err error) {
+	body := append(binary.BigEndian.AppendUint64([]byte{bucket}, firstHash), e.ownHashes[bucket]...)
+	e.host.Call(e.peer.Name, wire.RequestCompareHandoff, body, pageTimeout, func(response []byte, err error) {
 		if err != nil {
 			e.err = err
 			e.buckets = nil
@@ -133,8 +118,8 @@ func (e *exchange) fetchPages(bucket byte, firstHash uint64, done func()) {
 
 // mergePage returns the first hash of the next page, or 0.
 func (e *exchange) mergePage(page []byte) (next uint64) {
-	isValid := e.isLegacy() || len(page) >= hashBytes
-	if isValid && !e.isLegacy() {
+	isValid := len(page) >= hashBytes
+	if isValid {
 		next = binary.BigEndian.Uint64(page)
 		page = page[hashBytes:]
 	}
@@ -196,22 +181,6 @@ func (h *Handover) encodePage(bucket, firstHash uint64, knownHashes []byte) []by
 	return page
 }
 
-// ServeBuckets responds to a wire.RequestHandoffState.
-func (h *Handover) ServeBuckets(_ string, body []byte, respond func([]byte, bool)) {
-	if len(body) == 0 {
-		respond(tables.AppendHandoffDigests(nil, new(digestsOf(h.eachUnownedItem))), true)
-		return
-	}
-
-	var response []byte
-	h.eachUnownedItem(func(b *tables.HandoffItem, _ uint64) {
-		if b.Share() == uint64(body[0]) {
-			response = tables.AppendHandoffItem(response, b)
-		}
-	})
-	respond(response, true)
-}
-
 // itemFunc receives an item, which is valid during the call, and the hash of its element.
 type itemFunc func(b *tables.HandoffItem, hash uint64)
 
@@ -224,19 +193,10 @@ func digestsOf(each func(itemFunc)) (digests tables.HandoffDigests) {
 
 func (h *Handover) eachItem(f itemFunc) {
 	h.eachTestament(f.withHash)
-	h.eachRetainedEvent(false, f)
+	h.config.Retention.EachWithHash(f)
 }
 
-func (h *Handover) eachUnownedItem(f itemFunc) {
-	h.eachTestament(f.withHash)
-	h.eachRetainedEvent(true, f)
-}
-
-func (h *Handover) eachRetainedEvent(onlyUnowned bool, f itemFunc) {
-	if !onlyUnowned {
-		h.config.Retention.EachWithHash(f)
-		return
-	}
+func (h *Handover) eachUnownedEvent(f itemFunc) {
 	var present topics.NodeSet
 	for p := range h.host.Peers {
 		if isStaying(p) {

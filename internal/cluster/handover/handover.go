@@ -11,14 +11,8 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-const (
-	// legacyPeerWaitTime is how long a joining node waits for peers of release 0.1, which do not
-	// support the handoff request. Such peers take over the retained events of this node's previous
-	// incarnation 2 s after its shutdown, or after 4 s if the joining node is the preferred owner.
-	legacyPeerWaitTime = int64(4500 * time.Millisecond)
-	// retryInterval is the shortest time from the start of a failed exchange to the next one.
-	retryInterval = int64(100 * time.Millisecond)
-)
+// retryInterval is the shortest time from the start of a failed exchange to the next one.
+const retryInterval = int64(100 * time.Millisecond)
 
 // Host is the cluster loop.
 type Host interface {
@@ -56,8 +50,7 @@ type Handover struct {
 
 	isComplete bool
 	// The remaining fields are used until the handover is complete.
-	// when each peer's response starts to count as received; 0 while the request is in flight
-	respondedAt map[string]int64
+	hasResponded map[string]bool // by peer; false while the request is in flight
 	// requestInFlight is true while a request is in flight. Peers are queried one at a time,
 	// because most would send the same items.
 	requestInFlight bool
@@ -67,7 +60,7 @@ type Handover struct {
 
 // New returns the handover of a node that is about to join.
 func New(c Config, host Host) *Handover {
-	return &Handover{config: c, host: host, respondedAt: map[string]int64{}}
+	return &Handover{config: c, host: host, hasResponded: map[string]bool{}}
 }
 
 // IncarnationOf returns a peer's incarnation.
@@ -76,18 +69,18 @@ func IncarnationOf(p peer.Info) tables.Incarnation {
 }
 
 // ForgetPeer records that a peer's incarnation has ended.
-func (h *Handover) ForgetPeer(name string) { delete(h.respondedAt, name) }
+func (h *Handover) ForgetPeer(name string) { delete(h.hasResponded, name) }
 
 // IsComplete reports whether every reachable peer has responded, and the caller has no other
 // pending work. Once true, the result stays true.
-func (h *Handover) IsComplete(now int64, pending bool) bool {
+func (h *Handover) IsComplete(pending bool) bool {
 	if h.isComplete {
 		return true
 	}
 
 	h.restartAfterUnmetLoss()
 	isAwaited := func(p peer.Info) bool {
-		return p.State == gossip.Reachable && !machine.IsDue(h.respondedAt[p.Name], now)
+		return p.State == gossip.Reachable && !h.hasResponded[p.Name]
 	}
 	if pending || peer.AnyMatches(h.host, isAwaited) {
 		return false
@@ -115,7 +108,7 @@ func (h *Handover) restartAfterUnmetLoss() {
 		}
 	}
 	if n > h.unmetLossCount {
-		clear(h.respondedAt)
+		clear(h.hasResponded)
 	}
 	h.unmetLossCount = n
 }
@@ -133,7 +126,7 @@ func (h *Handover) requestNext() {
 	}
 
 	for p := range h.host.Peers {
-		if _, known := h.respondedAt[p.Name]; !known && p.State == gossip.Reachable {
+		if _, known := h.hasResponded[p.Name]; !known && p.State == gossip.Reachable {
 			h.exchangeWith(p)
 			return
 		}
@@ -147,35 +140,24 @@ func (h *Handover) WakeAt(now int64) int64 {
 		at = machine.EarlierDeadline(at, h.nextRequestAt)
 	}
 
-	for _, due := range h.respondedAt {
-		if due > now {
-			at = machine.EarlierDeadline(at, due)
-		}
-	}
 	return at
 }
 
 // exchangeWith fetches a peer's items, and makes the peer fetch those that only this node's disk
 // had.
 func (h *Handover) exchangeWith(p peer.Info) {
-	h.respondedAt[p.Name] = 0
+	h.hasResponded[p.Name] = false
 	h.requestInFlight = true
 	h.nextRequestAt = h.host.Now() + retryInterval
 
 	finish := func(_ []byte, err error) {
-		switch now := max(h.host.Now(), 1); {
-		case err == nil, errors.Is(err, wire.ErrInvalidResponse): // a retry would return the same
-			h.finishPeerExchange(p.Name, now)
-		case peer.ReleaseOf(p) == peer.Release01 && peer.IsRejection(err):
-			h.finishPeerExchange(p.Name, now+legacyPeerWaitTime)
-		default:
-			h.finishPeerExchange(p.Name, 0)
-		}
+		// After an invalid response, a retry would return the same.
+		h.finishPeerExchange(p.Name, err == nil || errors.Is(err, wire.ErrInvalidResponse))
 	}
 
 	x := h.newExchange(p)
 	x.run(func(err error) {
-		if err == nil && !x.isLegacy() && h.config.Retention.HasUnowned() && digestsOf(x.eachOwnItem) != x.theirs {
+		if err == nil && h.config.Retention.HasUnowned() && digestsOf(x.eachOwnItem) != x.theirs {
 			h.host.Call(p.Name, wire.RequestFetchHandoff, nil, pageTimeout, finish)
 		} else {
 			finish(nil, err)
@@ -183,16 +165,15 @@ func (h *Handover) exchangeWith(p peer.Info) {
 	})
 }
 
-// finishPeerExchange ends the exchange with the named peer. respondedAt is the time from which the
-// peer counts as having responded. If it is 0, the request will be repeated.
-func (h *Handover) finishPeerExchange(name string, respondedAt int64) {
+// finishPeerExchange ends the exchange with the named peer. A failed one will be repeated.
+func (h *Handover) finishPeerExchange(name string, ok bool) {
 	h.requestInFlight = false
 	h.host.OnProgress()
 
-	if p, known := h.host.Peer(name); respondedAt == 0 || !known || !p.Routed() {
-		delete(h.respondedAt, name)
-	} else if _, requested := h.respondedAt[name]; requested {
-		h.respondedAt[name] = respondedAt
+	if p, known := h.host.Peer(name); !ok || !known || !p.Routed() {
+		delete(h.hasResponded, name)
+	} else if _, requested := h.hasResponded[name]; requested {
+		h.hasResponded[name] = true
 		h.nextRequestAt = 0
 	}
 }

@@ -34,7 +34,7 @@ func (h *Handover) StartLeaving() {
 func (h *Handover) ContinueLeaving() (isFinished bool, retryAt int64) {
 	isFinished = true
 	for p := range h.host.Peers {
-		if h.successors == nil || !isStaying(p) || peer.ReleaseOf(p).IsBefore(peer.Release07) {
+		if h.successors == nil || !isStaying(p) {
 			continue
 		}
 
@@ -71,7 +71,7 @@ func (h *Handover) CountStrandedEvents() (n int) {
 		}
 	}
 
-	h.eachRetainedEvent(true, func(*tables.HandoffItem, uint64) { n++ })
+	h.eachUnownedEvent(func(*tables.HandoffItem, uint64) { n++ })
 	return n
 }
 

@@ -105,11 +105,7 @@ func (n *fakeNode) Call(to string, kind wire.RequestKind, body []byte, _ time.Du
 			return
 		}
 	}
-	if kind == wire.RequestHandoffState {
-		n.remote[to].ServeBuckets("self", body, respond)
-	} else {
-		n.remote[to].ServeComparison("self", body, respond)
-	}
+	n.remote[to].ServeComparison("self", body, respond)
 }
 
 // step lets the node query its next peer, and checks the requests and whether the handover is
@@ -118,7 +114,7 @@ func (n *fakeNode) step(t *testing.T, requests string, complete bool) {
 	t.Helper()
 	n.requests = nil
 	n.RequestFromNextPeer()
-	if got, done := strings.Join(n.requests, " "), n.IsComplete(n.now, false); got != requests || done != complete {
+	if got, done := strings.Join(n.requests, " "), n.IsComplete(false); got != requests || done != complete {
 		t.Fatalf("requests = %q, complete = %v; want %q, %v", got, done, requests, complete)
 	}
 }
@@ -163,36 +159,14 @@ func TestHandoverRetriesAfterTimeout(t *testing.T) {
 }
 
 func TestHandoverRetriesAfterLinkFailure(t *testing.T) {
-	for _, release := range []peer.Release{peer.ReleaseUnknown, peer.Release01, peer.Release07} {
-		n := newFakeNode(t)
-		n.connect("a", newFakeNode(t, 1))
-		n.peers[0] = peer.WithRelease(n.peers[0], release)
-		n.fail = func(string) (time.Duration, bool) { return 0, true }
-		n.step(t, "a", false)
-		n.step(t, "", false)
-		n.fail, n.now = nil, n.WakeAt(n.now)
-		n.step(t, "a a[1]", true)
-		n.expectTestaments(t, 1)
-	}
-}
-
-// A peer of release 0.1 rejects the request at once. The joining node waits for it instead of
-// retrying.
-func TestHandoverWaitsForLegacyPeer(t *testing.T) {
 	n := newFakeNode(t)
-	n.connect("old", nil)
-	n.peers[0] = peer.WithRelease(n.peers[0], peer.Release01)
-	n.failure = wire.ErrRequestRefused
-	n.fail = func(string) (time.Duration, bool) { return time.Millisecond, true }
-	n.step(t, "old", false)
-	deadline := n.WakeAt(n.now)
-	if wait := time.Duration(deadline - n.now); wait < 4*time.Second {
-		t.Fatalf("the node waits %v, but a legacy peer takes up to 4s", wait)
-	}
-	n.now = deadline - 1
+	n.connect("a", newFakeNode(t, 1))
+	n.fail = func(string) (time.Duration, bool) { return 0, true }
+	n.step(t, "a", false)
 	n.step(t, "", false)
-	n.now = deadline
-	n.step(t, "", true)
+	n.fail, n.now = nil, n.WakeAt(n.now)
+	n.step(t, "a a[1]", true)
+	n.expectTestaments(t, 1)
 }
 
 func TestHandoverSkipsTestamentsOfKnownIncarnation(t *testing.T) {
@@ -235,14 +209,6 @@ func TestPublishedTestamentsAreNotFetchedAgain(t *testing.T) {
 	n.directory.Over("x")
 	n.Fetch(n.peers[0], func(error) {})
 	n.expectTestaments(t)
-}
-
-func TestHandoverFetchesFromRelease06(t *testing.T) {
-	n := newFakeNode(t)
-	n.connect("a", newFakeNode(t, 1))
-	n.peers[0] = peer.WithRelease(n.peers[0], peer.Release06)
-	n.step(t, "a a[1]", true)
-	n.expectTestaments(t, 1)
 }
 
 func FuzzComparisonRequest(f *testing.F) {

@@ -18,7 +18,6 @@ var ErrNoHistory = errors.New(
 
 var (
 	errReadsRefused = errors.New("the node has reached its limit of waiting history reads; retry later")
-	errLegacyPeer   = errors.New("a node of release 0.3 or older cannot delete its copy; upgrade all nodes, and retry")
 	errNoCapacity   = errors.New(
 		"the realm has no share left of the limit of cleared histories, which all realms use together; " +
 			"raise limits.history_bytes, or limits.synced_history_bytes for a history with disks, " +
@@ -56,8 +55,6 @@ func (h *Histories) readForClear(k Key, user string, fail func(error), onSuccess
 		switch {
 		case r.Refused:
 			fail(errReadsRefused)
-		case h.roll.NodeSummary().HasLegacyNode:
-			fail(errLegacyPeer)
 		// A node that has not responded may have events with later timestamps than the clear would
 		// get.
 		case !r.Complete:

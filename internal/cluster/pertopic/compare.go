@@ -108,27 +108,18 @@ func (c *comparisonSchedule) findEvictingReplica(t *Topic) *replica {
 	return nil
 }
 
-// queueComparisons queues t to be compared with its replicas and its skipped peers. A peer of an
-// older release only supports offers, which send a whole log if it differs. It gets one if it is
-// skipped, or for Verify.
+// queueComparisons queues t to be compared with its replicas and its skipped peers.
 func (h *Histories) queueComparisons(t *Topic) {
 	if h.nodes.isLeaving || !t.wasConfigured {
 		return
 	}
 
 	mayHaveRecovered := func(k *replica) bool { return !t.isSynced() || (!k.lacksOption() && !k.synced.isStalled()) }
-	// A peer of an older release cannot show that it has recovered, so it is simply tried again.
-	t.stopSkipping(func(k *replica) bool { return !k.comparesDigests() && mayHaveRecovered(k) })
 	h.updateReplicas(t, true)
 
 	for _, k := range t.replicas {
-		switch {
-		case !h.nodes.isPeer(k):
-			continue
-		case k.comparesDigests():
+		if h.nodes.isPeer(k) {
 			k.backlogsOf(t).comparisonBacklog.add(t, 0)
-		case h.verifier.isWaiting():
-			k.queueOffer(t)
 		}
 	}
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/cluster/safety"
 )
 
@@ -15,7 +14,7 @@ func newReplicatedPair(topics, eventsPerTopic, eventBytes int) (a, b *pair) {
 	a, b = newPair(256 << 20)
 	for _, p := range []*pair{a, b} {
 		p.Startup.Finish()
-		p.SetPeers([]Peer{{Name: p.other.name, Release: peer.Release07}})
+		p.SetPeers([]Peer{{Name: p.other.name}})
 	}
 	for i := range topics * eventsPerTopic {
 		a.Record(string(publication(nil, fmt.Sprint("app.room.", i%topics), uint64(i+1), make([]byte, eventBytes))), 0,
@@ -117,7 +116,7 @@ func TestRepeatedVerificationOfALargeStoreFinishesOnASlowNode(t *testing.T) {
 
 func TestVerificationNamesASilentReplica(t *testing.T) {
 	a, _ := newReplicatedPair(1, 1, 10)
-	a.SetPeers([]Peer{{Name: "b", Release: peer.Release07, Suspect: true}})
+	a.SetPeers([]Peer{{Name: "b", Suspect: true}})
 	var result string
 	a.Verify(func(obstacles []safety.Finding) { result = safety.Describe(obstacles) })
 	a.advance(5 * time.Second)

@@ -111,7 +111,7 @@ func (h *Histories) dropSummaryOf(k Key, t *Topic) (m *dropSummary) {
 }
 
 func (er *evictionReplicator) hasUnsent(k *replica) bool {
-	return !k.runsOlderRelease() && er.table.size > 0 &&
+	return er.table.size > 0 &&
 		(k.evictionSync.needsAllCells || len(k.evictionSync.unsentCells) > 0)
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 )
@@ -207,17 +206,6 @@ func (m *multiBatchReads) endFetches(r *historyRead) {
 	}
 }
 
-// fetchFromLegacyPeer fetches the topic from a peer of release 0.3, which sends all events in one
-// response.
-func (f *peerFetch) fetchFromLegacyPeer() {
-	reader := f.reader
-	body := appendSection(appendClock(nil, reader.clock.nowMicros()), topicSection{Key: f.read.key})
-	reader.host.Call(f.peerName, wire.RequestTopicRead, body, peer.RequestTimeout, func(response []byte, err error) {
-		_, ok := f.mergeEvents(response, err == nil)
-		f.finish(ok)
-	})
-}
-
 // fetchedBatch is a batch of events that a read has merged.
 type fetchedBatch struct {
 	encodedSection []byte
@@ -311,20 +299,6 @@ func (h *Histories) ServeFetch(body []byte) (response []byte, ok bool) {
 
 	if cap(response) <= 2*firstFetchBatchBytes {
 		h.fetchResponse = response
-	}
-	return response, true
-}
-
-// ServeLegacyRead returns all of this node's events of a topic to a peer of release 0.3.
-func (h *Histories) ServeLegacyRead(body []byte) (response []byte, ok bool) {
-	sections, ok := h.clock.decodePeerMessage(body, true)
-	if !ok || len(sections) != 1 {
-		return nil, false
-	}
-
-	response = appendClock(nil, h.clock.nowMicros())
-	if t := h.store.Get(sections[0].Key); t != nil {
-		response = appendSection(response, topicSection{Key: t.Key(), records: t.records})
 	}
 	return response, true
 }

@@ -14,7 +14,6 @@ type nodeSet struct {
 	diskIsFailing bool   // the value of Host.DiskIsFailing by which topics are placed
 	isLeaving     bool   // this node hands its topics over
 
-	ignoresZones         bool // some peer runs an older release, so topics are placed as if no node had a zone
 	otherZoneIsReachable bool // some peer outside this node's zone is reachable
 	// the time from which a confirmation from this node's zone suffices, if no other zone is
 	// reachable

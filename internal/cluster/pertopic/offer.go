@@ -32,14 +32,8 @@ const (
 const maxTopicsPerOffer = 1024
 
 // queueOffer queues t to be offered to a replica, which then requests the events if its copy
-// differs. A peer of release 0.3 is sent the events directly.
-func (r *replica) queueOffer(t *Topic) {
-	if r.isLegacy() {
-		r.backlogsOf(t).handoverBacklog.add(t, 0)
-	} else {
-		r.backlogsOf(t).offerBacklog.add(t, 0)
-	}
-}
+// differs.
+func (r *replica) queueOffer(t *Topic) { r.backlogsOf(t).offerBacklog.add(t, 0) }
 
 // sendOffers sends k the digests of the topics in the offerBacklog of one of its sets, up to the
 // limit on requests in flight.
@@ -47,7 +41,7 @@ func (h *Histories) sendOffers(k *replica, set *backlogSet) {
 	b := &set.offerBacklog
 	for k.canSend(b) && h.host.Now() >= set.retryAt {
 		kind := wire.RequestTopicOffer
-		if k.isSyncedBacklog(b) && !k.runsOlderRelease() {
+		if k.isSyncedBacklog(b) {
 			kind = wire.RequestSyncedOffer
 		}
 

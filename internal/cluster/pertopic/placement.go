@@ -12,8 +12,8 @@ import (
 // peer can store it (compare.go). It skips itself for synced topics while its disk is failing.
 //
 // Skips are not exchanged. A node that gets a topic as a stand-in forwards it to the home nodes, is
-// declined as well, and so becomes a replica in its own view. Home nodes never forward, so nodes of
-// older releases, which skip nothing, cause no loop.
+// declined as well, and so becomes a replica in its own view. Home nodes never forward, so there is
+// no loop.
 
 // replicaPlacement records where the events of a topic have been sent.
 type replicaPlacement struct {
@@ -132,7 +132,7 @@ func (ns *nodeSet) homeNodesOf(key Key) [replicaCount]*replica { return ns.choos
 // chooseNodes places a topic on the nodes for which isSkipped, which may be nil, returns false.
 func (ns *nodeSet) chooseNodes(key Key, isSkipped func(*replica) bool) [replicaCount]*replica {
 	hash := topicHash(key)
-	choice := placement.Choice[*replica]{IgnoreZones: ns.ignoresZones}
+	var choice placement.Choice[*replica]
 	consider := func(k *replica) {
 		if isSkipped == nil || !isSkipped(k) {
 			choice.Consider(k, k.Zone, k.rendezvousScore(hash))
@@ -208,9 +208,6 @@ func (ns *nodeSet) place(t *Topic) (replicas [replicaCount]*replica, r role, s d
 }
 
 func (ns *nodeSet) deficitOf(t *Topic, actual, possible redundancy) deficit {
-	if ns.ignoresZones {
-		possible = min(possible, onTwoNodes)
-	}
 	switch {
 	case actual == inTwoZones:
 		return lacksNothing
@@ -274,13 +271,13 @@ func (h *Histories) updateReplicas(t *Topic, handOver bool) {
 	noLongerReplica := wasReplica && t.role != roleReplica
 	for _, k := range t.replicas {
 		needsTopic := handOver && h.nodes.isPeer(k) &&
-			((noLongerReplica && !k.isLegacy()) || !slices.Contains(before[:], k))
+			(noLongerReplica || !slices.Contains(before[:], k))
 		switch {
 		case !needsTopic:
 			continue
 		case !onlySkipsChanged || t.isSynced():
 			k.queueOffer(t)
-		case wasReplica && t.role == roleReplica && t.wasConfigured && k.comparesDigests():
+		case wasReplica && t.role == roleReplica && t.wasConfigured:
 			// This node keeps its copy, so it can first find out whether the events would only make
 			// k evict others.
 			k.comparisonBacklog.add(t, 0)

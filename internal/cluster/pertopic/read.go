@@ -187,23 +187,19 @@ func (tr *topicReader) collectEvents(r *historyRead, fromReplicas bool, done fun
 	var first []byte
 	join := machine.NewCompletionGroup(done)
 	for _, holder := range r.nodeSummary.Holders {
-		rank := slices.IndexFunc(r.replicas[:], func(k *replica) bool { return k != nil && k.Name == holder.Name })
+		rank := slices.IndexFunc(r.replicas[:], func(k *replica) bool { return k != nil && k.Name == holder })
 		isReplica := rank >= 0
-		isReadAhead := readsAhead && rank == 0 && !holder.Legacy // release 0.3 ignores the digest
+		isReadAhead := readsAhead && rank == 0
 		if isReplica != fromReplicas && !isReadAhead {
 			continue
 		}
-		if !r.awaitsLatePeers && slices.Contains(tr.skippedPeers, holder.Name) {
+		if !r.awaitsLatePeers && slices.Contains(tr.skippedPeers, holder) {
 			r.hasSkippedPeer = true
 			continue
 		}
 
 		join.Add()
-		f := &peerFetch{reader: tr, read: r, peerName: holder.Name, fromReplica: isReplica, completion: join}
-		if holder.Legacy {
-			f.fetchFromLegacyPeer()
-			continue
-		}
+		f := &peerFetch{reader: tr, read: r, peerName: holder, fromReplica: isReplica, completion: join}
 		if first == nil {
 			first = f.encodeRequest(r.mergedEvents.digest())
 		}

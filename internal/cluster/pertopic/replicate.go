@@ -36,30 +36,13 @@ type Peer struct {
 	Name        string
 	Incarnation gossip.Life
 	Zone        string // "" if the peer has no zone
-	Release     peer.Release
-	// IgnoresZones is true unless the peer, or its previous process, has announced that it places
-	// topics by zone.
-	IgnoresZones bool
 	// Suspect is true while the link to the peer is silent or broken. The peer remains a replica,
 	// but is sent no requests.
 	Suspect bool
 }
 
-// isLegacy reports whether the peer supports only plain pushes and reads, and no dropSummary.
-func (p Peer) isLegacy() bool { return p.Release.IsBefore(peer.Release04) }
-
-// runsOlderRelease reports whether the peer refuses the requests for synced topics, and the
-// evictionTable.
-func (p Peer) runsOlderRelease() bool { return p.Release.IsBefore(peer.Release05) }
-
-func (p Peer) comparesDigests() bool { return !p.Release.IsBefore(peer.Release06) }
-
-// isSameProcess reports whether the replication to p continues with q. It starts afresh if q turns
-// out to need older requests.
+// isSameProcess reports whether the replication to p continues with q.
 func (p Peer) isSameProcess(q Peer) bool {
-	if p.comparesDigests() && q.comparesDigests() {
-		p.Release = q.Release
-	}
 	p.Suspect = q.Suspect
 	return p == q
 }
@@ -187,7 +170,6 @@ func (h *Histories) replacePeers(peers []Peer) {
 		} else {
 			h.nodes.peers[i] = newReplica(p)
 			h.nodes.peers[i].evictionSync.resendAll()
-			h.nodes.peers[i].appearedAt = h.host.Now()
 			h.expiryPausedUntil = h.host.Now() + peerClockWaitTime
 		}
 	}
@@ -221,7 +203,7 @@ func (r *replica) canSend(b *topicBacklog) bool {
 func (h *Histories) pushBacklog(k *replica, b *topicBacklog) {
 	for k.canSend(b) && h.host.Now() >= k.retryAt {
 		kind := wire.RequestTopicPush
-		if b == &k.handoverBacklog && !k.isLegacy() {
+		if b == &k.handoverBacklog {
 			kind = wire.RequestTopicHandover
 		}
 
@@ -291,7 +273,7 @@ func (h *Histories) dropSummaryToSend(
 ) *dropSummary {
 	all := t.dropSummary
 	switch {
-	case k.isLegacy() || all == nil:
+	case all == nil:
 		return nil
 	case b == &k.handoverBacklog || t.role != roleReplica || len(t.records) == 0:
 		return all

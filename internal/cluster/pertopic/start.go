@@ -13,15 +13,9 @@ import (
 // A starting node is ready when each peer has handed over the topics of which the node becomes a
 // replica. Otherwise the next step of a rolling restart could stop the only node that has them.
 
-const (
-	// awaitHandoverTimeout is how long a peer may delay its response to a
-	// wire.RequestAwaitTopicHandover. The starting node then repeats the request.
-	awaitHandoverTimeout = 10 * time.Second
-	// A peer of release 0.3 does not support wire.RequestAwaitTopicHandover. Its handover counts as
-	// finished after legacyPeerIdleTime without a push of at least minLegacyHandoverPushBytes.
-	legacyPeerIdleTime         = int64(2 * time.Second)
-	minLegacyHandoverPushBytes = 32 << 10
-)
+// awaitHandoverTimeout is how long a peer may delay its response to a
+// wire.RequestAwaitTopicHandover. The starting node then repeats the request.
+const awaitHandoverTimeout = 10 * time.Second
 
 // startupHost is the part of Host that a Startup uses.
 type startupHost interface {
@@ -49,16 +43,14 @@ type Startup struct {
 	clock  *orderingClock
 	store  *Store
 
-	isFinished       bool
-	receivedBytes    int   // the bytes that peers have handed over to this node
-	lastLegacyPushAt int64 // when the latest large push arrived while this node waited for a peer of release 0.3
-	waiters          []handoverWaiter
-	share            shareTracker
+	isFinished    bool
+	receivedBytes int // the bytes that peers have handed over to this node
+	waiters       []handoverWaiter
+	share         shareTracker
 }
 
 // incomingHandover is the state of one peer's handover to this node.
 type incomingHandover struct {
-	appearedAt   int64
 	awaitRequest peer.Retrier
 	isRetrying   bool // this node could not store everything that the peer has handed over
 	isFinished   bool
@@ -96,25 +88,16 @@ func (su *Startup) isStarting() bool {
 }
 
 func (su *Startup) recordPush(kind wire.RequestKind, bytes int) {
-	awaitsLegacy := func(k *replica) bool { return k.isLegacy() && !k.isFinished }
-	switch {
-	case !su.AwaitsHandover(): // the periodic comparisons and their repairs are no progress
-		return
-	case kind == wire.RequestTopicHandover || kind == wire.RequestTopicOffer:
+	// The periodic comparisons and their repairs are no progress.
+	if su.AwaitsHandover() && (kind == wire.RequestTopicHandover || kind == wire.RequestTopicOffer) {
 		su.receivedBytes += bytes
-	case bytes >= minLegacyHandoverPushBytes && slices.ContainsFunc(su.nodes.peers, awaitsLegacy):
-		su.receivedBytes += bytes
-		su.lastLegacyPushAt = su.host.Now()
 	}
 }
 
 // nextAwaitRequestAt returns when sendAwaitHandoverRequest is due for a peer, or 0.
 func (su *Startup) nextAwaitRequestAt(k *replica) int64 {
-	switch {
-	case k.isFinished || !su.isStarting():
+	if k.isFinished || !su.isStarting() {
 		return 0
-	case k.isLegacy():
-		return max(k.appearedAt, su.lastLegacyPushAt) + legacyPeerIdleTime
 	}
 	return k.awaitRequest.DueAt()
 }
@@ -122,12 +105,6 @@ func (su *Startup) nextAwaitRequestAt(k *replica) int64 {
 // sendAwaitHandoverRequest sends a peer a request to which it responds once it has handed over its
 // topics to this node.
 func (su *Startup) sendAwaitHandoverRequest(k *replica) {
-	if k.isLegacy() {
-		k.isFinished = true
-		su.host.OnCaughtUp()
-		return
-	}
-
 	sentAt := su.host.Now()
 	k.awaitRequest.Call(su.host, k.Name, wire.RequestAwaitTopicHandover, appendClock(nil, su.clock.nowMicros()),
 		awaitHandoverTimeout, func(response []byte, err error) bool {

@@ -13,14 +13,9 @@ import (
 // restarting cluster could wait for each other. Neither does a full budget if the node returns on
 // its own disk, because the restart has then made nothing worse.
 
-const (
-	// shareRetryDelay is how long a node that lacks a part of its share waits before it has a peer
-	// offer that part again.
-	shareRetryDelay = int64(2 * time.Second)
-	// olderReleaseOfferInterval is the time within which release 0.5, which does not do so on
-	// request, offers a declined topic again.
-	olderReleaseOfferInterval = scanInterval + int64(10*time.Second)
-)
+// shareRetryDelay is how long a node that lacks a part of its share waits before it has a peer
+// offer that part again.
+const shareRetryDelay = int64(2 * time.Second)
 
 // shareTracker records from which peers a starting node has not stored events of its share.
 type shareTracker struct {
@@ -47,9 +42,6 @@ func (t *shareTracker) of(peer string) *peerShare {
 // lacksEventsOf reports whether this node has not stored all events that k has offered since a
 // time.
 func (t *shareTracker) lacksEventsOf(k *replica, since int64) bool {
-	if !k.comparesDigests() {
-		since -= olderReleaseOfferInterval
-	}
 	s := t.byPeer[k.Name]
 	return s != nil && (s.uncommittedCount > 0 || (s.refusedAt != 0 && s.refusedAt >= since))
 }

@@ -216,7 +216,7 @@ func (p *pair) Peer(name string) (peer.Info, bool) {
 	if p.hasLostPeer {
 		return peer.Info{Name: name, State: gossip.Buried}, true
 	}
-	return peer.Info{Name: name, State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}, true
+	return peer.Info{Name: name, State: gossip.Reachable, IsEstablished: true}, true
 }
 
 func (p *pair) Call(_ string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, error)) {
@@ -242,8 +242,6 @@ func (p *pair) serve(kind wire.RequestKind, body []byte) (response []byte, ok bo
 			ok = handled
 		})
 		return response, ok
-	case wire.RequestHistoryNodeList:
-		return p.roll.ServeLegacyExchange(body)
 	case wire.RequestTopicOffer:
 		return p.ServeOffer(body)
 	case wire.RequestTopicFetchChunk:
@@ -252,8 +250,6 @@ func (p *pair) serve(kind wire.RequestKind, body []byte) (response []byte, ok bo
 		return p.ServeEvictedTopics(body)
 	case wire.RequestHistoryRepairStatus:
 		return p.roll.ServeRepairStatus(body)
-	case wire.RequestTopicRead:
-		return p.ServeLegacyRead(body)
 	}
 	return p.ServePush(kind, body)
 }
@@ -412,15 +408,10 @@ func FuzzRequests(f *testing.F) {
 		a.SetPeers([]Peer{{Name: "b"}})
 		for _, kind := range []wire.RequestKind{
 			wire.RequestTopicHandover, wire.RequestTopicCompare, wire.RequestTopicOffer, wire.RequestTopicFetchChunk,
-			wire.RequestHistoryNodeList, wire.RequestEvictedTopics, wire.RequestHistoryRepairStatus,
+			wire.RequestRoll, wire.RequestEvictedTopics, wire.RequestHistoryRepairStatus,
 		} {
 			a.serve(kind, body)
 			a.Tick()
-		}
-		if response, ok := a.ServeLegacyRead(body); ok {
-			if _, _, ok := parseMessage(response); !ok {
-				t.Errorf("cannot parse the response %x", response)
-			}
 		}
 		asResponse := peerFetch{
 			reader:     &a.reader,

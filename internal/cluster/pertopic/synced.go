@@ -44,13 +44,13 @@ func (h *Histories) sendSyncedBacklogs(k *replica, now int64) {
 		if s.waitingSince == 0 {
 			s.waitingSince = max(now, 1)
 		}
-		h.pushSynced(k, &s.newEventBacklog, wire.RequestSyncedPush, wire.RequestTopicPush)
+		h.pushSynced(k, &s.newEventBacklog, wire.RequestSyncedPush)
 	}
 
 	h.sendOffers(k, &s.backlogSet)
 
 	for k.canSend(&s.handoverBacklog) && now >= s.retryAt {
-		h.pushSynced(k, &s.handoverBacklog, wire.RequestSyncedHandover, wire.RequestTopicHandover)
+		h.pushSynced(k, &s.handoverBacklog, wire.RequestSyncedHandover)
 	}
 	if s.handoverBacklog.isEmpty() {
 		s.topicsOnTrial = nil // a backlog discards removed topics without a response
@@ -60,16 +60,8 @@ func (h *Histories) sendSyncedBacklogs(k *replica, now int64) {
 	h.skipIfStalled(k, now)
 }
 
-// pushSynced sends the next push of a backlog. A peer of an older release gets a plain request, so
-// that it has the events for reads, but its response confirms nothing.
-func (h *Histories) pushSynced(k *replica, b *topicBacklog, kind, plainKind wire.RequestKind) {
-	isOlder := k.runsOlderRelease()
-	if k.isLegacy() {
-		kind = wire.RequestTopicPush
-	} else if isOlder {
-		kind = plainKind
-	}
-
+// pushSynced sends the next push of a backlog.
+func (h *Histories) pushSynced(k *replica, b *topicBacklog, kind wire.RequestKind) {
 	body, p := h.nextPush(k, b)
 	// The push does not contain the changes that begin to wait after this point, so its response
 	// must not confirm them.
@@ -77,7 +69,7 @@ func (h *Histories) pushSynced(k *replica, b *topicBacklog, kind, plainKind wire
 	h.host.Call(k.Name, kind, body, pushTimeout, func(response []byte, err error) {
 		sections, ok := h.clock.decodePeerMessage(response, err == nil)
 		if ok {
-			h.applySyncedResponse(k, b, p, lastSerial, sections, isOlder)
+			h.applySyncedResponse(k, b, p, lastSerial, sections)
 		}
 
 		h.finishPush(k, b, p, ok)
@@ -98,7 +90,6 @@ func (h *Histories) applySyncedResponse(
 	p *pushRequest,
 	lastSerial uint64,
 	unconfirmed []topicSection,
-	confirmsNothing bool,
 ) {
 	var isUnconfirmed map[Key]bool
 	if len(unconfirmed) > 0 {
@@ -109,7 +100,7 @@ func (h *Histories) applySyncedResponse(
 	}
 
 	for _, s := range p.topicRanges {
-		isConfirmed := !confirmsNothing && !isUnconfirmed[s.topic.Key()]
+		isConfirmed := !isUnconfirmed[s.topic.Key()]
 		if !isConfirmed {
 			h.skip(s.topic, k)
 		}

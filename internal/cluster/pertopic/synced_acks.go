@@ -318,7 +318,7 @@ func (sw *syncWaits) reviewWait(w *syncWait) {
 	if now >= w.nextTryAt {
 		w.isOverdue = true
 		w.nextTryAt = now + fallbackReplicaDelay
-		w.declinedBy = slices.DeleteFunc(w.declinedBy, func(k *replica) bool { return !k.mayProbe() })
+		w.declinedBy = slices.DeleteFunc(w.declinedBy, func(k *replica) bool { return k.isGone })
 		w.sentTo = slices.DeleteFunc(w.sentTo, func(k *replica) bool { return k.isGone })
 	} else if isExpected(sw.nodes.local) || slices.ContainsFunc(w.sentTo, isExpected) {
 		return

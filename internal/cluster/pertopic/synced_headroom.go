@@ -50,7 +50,7 @@ func (h *Histories) syncedShortfall() Shortfall {
 func (ns *nodeSet) findWorstLoss() worstLoss {
 	nodes := append([]*replica{ns.local}, ns.peers...)
 	holdersWithout := func(lost *replica, topic uint64) [replicaCount]*replica {
-		choice := placement.Choice[*replica]{IgnoreZones: ns.ignoresZones}
+		var choice placement.Choice[*replica]
 		for _, k := range nodes {
 			if k != lost {
 				choice.Consider(k, k.Zone, k.rendezvousScore(topic))

@@ -37,7 +37,7 @@ type peerOption struct {
 
 // lacksOption reports whether r is known to have no synced history.
 func (r *replica) lacksOption() bool {
-	return r.runsOlderRelease() || (r.option.isKnown && r.option.digest == 0)
+	return r.option.isKnown && r.option.digest == 0
 }
 
 // nextOptionQueryAt returns when queryOption is due for k, or 0.
@@ -48,7 +48,7 @@ func (h *Histories) nextOptionQueryAt(k *replica) int64 {
 	// A node without the option needs nothing from its peers. It only notifies them when it has
 	// lost the option.
 	isUpToDate := o.sentDigest == own && (own == 0 || o.digest == own)
-	if isUpToDate || k.Suspect || k.runsOlderRelease() {
+	if isUpToDate || k.Suspect {
 		return 0
 	}
 	return o.query.DueAt()
@@ -92,11 +92,10 @@ func (h *Histories) ServeSyncedHistories(from string, body []byte) (response []b
 	return msgp.AppendUint64(nil, h.policy.SyncedHistoriesDigest()), true
 }
 
-// nodesWithOtherOption returns the peers that run an older release, or whose synced histories
-// differ from this node's.
+// nodesWithOtherOption returns the peers whose synced histories differ from this node's.
 func (h *Histories) nodesWithOtherOption() (names []string) {
 	for _, k := range h.nodes.peers {
-		if k.runsOlderRelease() || (k.option.isKnown && k.option.digest != h.policy.SyncedHistoriesDigest()) {
+		if k.option.isKnown && k.option.digest != h.policy.SyncedHistoriesDigest() {
 			names = append(names, k.Name)
 		}
 	}
@@ -121,7 +120,7 @@ func (ns *nodeSet) missingZoneCause() string {
 
 	switch {
 	case len(withoutOption) > 0:
-		return "the reachable nodes in other zones run an older release or lack the option: " +
+		return "the reachable nodes in other zones lack the option: " +
 			sortedList(withoutOption)
 	case slices.ContainsFunc(ns.peers, ns.isReachable):
 		return "all reachable nodes are in zone " + ns.local.Zone

@@ -19,14 +19,11 @@ type probeState struct {
 	inFlightCount int
 }
 
-// mayProbe reports whether a probe can show that r has recovered. Otherwise only a push can.
-func (r *replica) mayProbe() bool { return !r.isGone && r.comparesDigests() }
-
 // sendProbes probes the peers that have declined changes, if that is due.
 func (sw *syncWaits) sendProbes(now int64) {
 	for _, k := range sw.nodes.peers {
 		p := &k.synced.probes
-		if now < p.nextAt || p.inFlightCount > 0 || !k.mayProbe() || !sw.nodes.mayConfirm(k) {
+		if now < p.nextAt || p.inFlightCount > 0 || !sw.nodes.mayConfirm(k) {
 			continue
 		}
 

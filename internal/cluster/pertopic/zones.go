@@ -21,7 +21,6 @@ func (ns *nodeSet) isInOtherZone(k *replica) bool {
 
 // reviewZones updates the fields about zones after a change of the peers.
 func (ns *nodeSet) reviewZones() {
-	ns.ignoresZones = slices.ContainsFunc(ns.peers, func(k *replica) bool { return k.IgnoresZones })
 	isReachable := slices.ContainsFunc(ns.peers, func(k *replica) bool { return !k.Suspect && ns.isInOtherZone(k) })
 	if ns.otherZoneIsReachable && !isReachable {
 		ns.ackInOwnZoneAt = ns.host.Now() + fallbackReplicaDelay
@@ -30,7 +29,7 @@ func (ns *nodeSet) reviewZones() {
 }
 
 // separatesCopies reports whether the two replicas of every topic are in different zones.
-func (ns *nodeSet) separatesCopies() bool { return !ns.ignoresZones && ns.otherZoneIsReachable }
+func (ns *nodeSet) separatesCopies() bool { return ns.otherZoneIsReachable }
 
 // countsForAck reports whether an acknowledgement may wait for k: it is reachable, and outside this
 // node's zone if any such peer is reachable. k may be nil.

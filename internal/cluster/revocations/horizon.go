@@ -67,7 +67,7 @@ func (r *Replica) exchange(p peer.Info, done func(ok bool)) {
 	sent := r.horizon
 	body := revocation.AppendHorizon(nil, sent)
 	r.host.Call(p.Name, wire.RequestRevocationHorizon, body, peer.RequestTimeout, func(response []byte, err error) {
-		theirs, ok := horizonInResponse(p, response, err)
+		theirs, ok := horizonInResponse(response, err)
 		if !ok {
 			done(false)
 			return
@@ -88,15 +88,13 @@ func (r *Replica) exchange(p peer.Info, done func(ok bool)) {
 	})
 }
 
-// horizonInResponse returns a peer's horizon. A release without the request refuses no token for
-// its age, so its horizon is zero.
-func horizonInResponse(p peer.Info, response []byte, err error) (h revocation.Horizon, ok bool) {
+// horizonInResponse returns a peer's horizon. Release 0.12 lacks the request, and refuses no token
+// for its age, so its horizon is zero.
+func horizonInResponse(response []byte, err error) (h revocation.Horizon, ok bool) {
 	if err == nil {
 		return revocation.ParseHorizon(response)
 	}
-
-	refusesUnknownRequests := peer.ReleaseOf(p).IsBefore(peer.Release07)
-	return h, errors.Is(err, wire.ErrUnknownRequest) || (refusesUnknownRequests && peer.IsRejection(err))
+	return h, errors.Is(err, wire.ErrUnknownRequest)
 }
 
 // serveHorizonSwap responds with this node's horizon. If the peer's is earlier, this node starts an

@@ -167,7 +167,7 @@ func (r *Replica) Tick(now int64) {
 }
 
 func (r *Replica) canExchange(p peer.Info) bool {
-	return p.State == gossip.Reachable && !peer.ReleaseOf(p).IsBefore(peer.Release03)
+	return p.State == gossip.Reachable
 }
 
 // needsExchange reports whether a scheduled exchange has to take place. A node that already serves

@@ -2,7 +2,6 @@ package revocations
 
 import (
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/cluster/safety"
 )
 
@@ -26,7 +25,7 @@ func (r *Replica) Verify(done func(obstacles []safety.Finding)) {
 	})
 
 	for p := range r.host.Peers {
-		if !p.Routed() || peer.ReleaseOf(p).IsBefore(peer.Release03) {
+		if !p.Routed() {
 			continue
 		}
 

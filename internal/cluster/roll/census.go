@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/broker/eventstore"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/route/topics"
@@ -14,21 +13,13 @@ import (
 // returned.
 const joiningNodeTimeout = int64(2 * time.Second)
 
-// EventHolder is a reachable node that may have events.
-type EventHolder struct {
-	Name   string
-	Legacy bool // the node runs a release without a roll
-}
-
 // NodeSummary is a summary of the other nodes that may have events, and of whether they are
 // reachable. It is immutable, and is replaced only if its content changes.
 type NodeSummary struct {
-	Holders []EventHolder
+	Holders []string // the reachable nodes that may have events
 	// AwaitsJoiningNode is true if a node that is not in Holders has just started or returned, and
 	// is expected to become reachable shortly.
 	AwaitsJoiningNode bool
-	// HasLegacyNode is true if a node of release 0.2 or 0.3 is running.
-	HasLegacyNode bool
 	// AbsentNodes are the nodes that stay missing until they return or an operator runs "kleeblatt
 	// forget", sorted by name.
 	AbsentNodes []string
@@ -57,7 +48,7 @@ func (s *NodeSummary) HasSameNodesSince(earlier *NodeSummary) bool {
 }
 
 func (s *NodeSummary) hasSameNodes(d *NodeSummary) bool {
-	isNew := func(h EventHolder) bool { return !slices.Contains(d.Holders, h) }
+	isNew := func(h string) bool { return !slices.Contains(d.Holders, h) }
 	hasSameHolders := slices.Equal(s.Holders, d.Holders) ||
 		(len(s.Holders) == len(d.Holders) && !slices.ContainsFunc(s.Holders, isNew))
 
@@ -65,7 +56,6 @@ func (s *NodeSummary) hasSameNodes(d *NodeSummary) bool {
 		slices.Equal(s.AbsentNodes, d.AbsentNodes) &&
 		slices.Equal(s.StrandedNodes, d.StrandedNodes) &&
 		s.AwaitsJoiningNode == d.AwaitsJoiningNode &&
-		s.HasLegacyNode == d.HasLegacyNode &&
 		s.unreachableCount == d.unreachableCount &&
 		s.deadCount == d.deadCount
 }
@@ -114,10 +104,10 @@ func (r *Roll) updateNodeSummary() {
 			c.StrandedNodes = append(c.StrandedNodes, e.nodeName())
 		// A reachable node is queried even if its entry claims that it has ended.
 		case known && p.State == gossip.Reachable:
-			c.Holders = append(c.Holders, EventHolder{Name: e.name})
+			c.Holders = append(c.Holders, e.name)
 		case e.state == processEnded:
 			c.addDead(e.name, e.hasDisk)
-			// Releases up to 0.7 mark a node as dead at its first refused connection.
+			// The entry may rest on refused connections alone.
 			if r.mayBeBehindFirewall(p) {
 				c.unreachableCount++
 			}
@@ -130,13 +120,11 @@ func (r *Roll) updateNodeSummary() {
 	for p := range r.host.Peers {
 		e := r.entryByName(p.Name)
 		contact := r.peerContacts[p.Name]
-		c.HasLegacyNode = c.HasLegacyNode || (p.Routed() && lacksRoll(p))
 		switch {
 		// The loop above has counted this peer.
 		case e != nil && !e.countsAsEmpty():
 			continue
-		case p.Routed() && !eventstore.ProtocolHasEventStore(p.LinkProtocol):
-			// The peer's release does not record its clients' events.
+		case p.Routed() && !p.IsEstablished:
 			c.unreachableCount++
 		case contact.isJoining:
 			awaitNode(p.Name, contact.joiningSince)
@@ -214,19 +202,18 @@ func (r *Roll) syncAfterPeerLoss(absent []string) {
 	r.unroutedAbsentNodes = lost
 }
 
-// countUnlistedPeer counts a peer that is not on the roll: a node of release 0.3, or one whose roll
-// has yet to arrive.
+// countUnlistedPeer counts a peer whose roll has yet to arrive.
 func (r *Roll) countUnlistedPeer(c *NodeSummary, p peer.Info) {
 	switch hasCrashed := p.Refusing && !p.Routed(); {
 	case p.State == gossip.Reachable:
-		c.Holders = append(c.Holders, EventHolder{Name: p.Name, Legacy: lacksRoll(p)})
+		c.Holders = append(c.Holders, p.Name)
 	// Without an entry, it is unknown whether the peer has a disk. It is assumed to be configured
 	// like this node.
 	case hasCrashed && (r.mayServe(p) || (r.wasCutOff(p) && r.localNode.HasDisk)):
 		c.addDead(p.Name, r.localNode.HasDisk)
 	case p.Routed() || r.mayServe(p):
 		c.addUnreachable(p.Name)
-	case r.joinedAt == 0 && (p.State != gossip.Buried || !lacksRoll(p)) && r.processes.get(p.Name) == nil:
+	case r.joinedAt == 0 && r.processes.get(p.Name) == nil:
 		c.addUnreachable(p.Name) // membership has introduced the peer, but no roll has ever arrived
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/route/wire"
 )
 
 // Membership may introduce a node later than a peer's roll or the own disk does.
@@ -19,7 +18,7 @@ func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
 			if step == "merge" {
 				n.Merge(old)
 			} else {
-				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}}
+				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, IsEstablished: true}}
 				n.PeersChanged()
 			}
 			n.Tick()
@@ -38,7 +37,7 @@ func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
 func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
 	n := newNode("a")
 	n.now = int64(time.Second)
-	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}}
+	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, IsEstablished: true}}
 	n.Merge(encode(entry{name: "c", epoch: 1, status: status{incarnation: 1, hasDisk: true}}))
 	n.Tick()
 	n.peerContacts["b"].confirmedLocalChangeCount = n.localChangeCount
@@ -54,8 +53,8 @@ func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
 func TestRollIsExchangedWhenAPeerLeavesAfterItsHandover(t *testing.T) {
 	n := newNode("a")
 	n.peers = []peer.Info{
-		{Name: "new", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion},
-		{Name: "leaving", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion},
+		{Name: "new", State: gossip.Reachable, IsEstablished: true},
+		{Name: "leaving", State: gossip.Reachable, IsEstablished: true},
 	}
 	n.Merge(encode(entry{name: "leaving", epoch: 2, status: status{state: handedOver}}))
 	n.Tick()
@@ -120,11 +119,11 @@ func TestOlderReleaseDoesNotEndTheWaitForARefusingNode(t *testing.T) {
 	n.config.HasSeenClose = func(string) bool { return false }
 	n.peers = []peer.Info{
 		{
-			Name:         "b",
-			Life:         gossip.Life{Epoch: 1},
-			State:        gossip.Hidden,
-			Unrouted:     true,
-			LinkProtocol: wire.LatestProtocolVersion,
+			Name:          "b",
+			Life:          gossip.Life{Epoch: 1},
+			State:         gossip.Hidden,
+			Unrouted:      true,
+			IsEstablished: true,
 		},
 	}
 	n.Merge(encode(entry{name: "b", epoch: 1, status: status{incarnation: 1, state: processEnded}}))

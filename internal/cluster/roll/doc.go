@@ -15,8 +15,7 @@
 //	running ──▶ crashed ──▶ bypassed ──▶ stopped ──▶ released ──▶ forgotten
 //
 // An entry specifies whether the node may hold events of per-topic histories (entry.go). A read is
-// complete only if it has queried all such nodes (census.go). Releases 0.4 and 0.5 know only the
-// entries:
+// complete only if it has queried all such nodes (census.go). Its states are:
 //
 //	mayHoldEvents ──▶ processEnded ──▶ holdsNoEvents    other nodes decide these (review.go)
 //	   └─────────────────────────────▶ handedOver       the node itself decides this
@@ -57,9 +56,7 @@
 //  5. Config.ForgetAfter gives up no node that has the last copy of a replicated event. Exceptions:
 //     events that the other nodes have evicted for their budgets, and those that the absent node
 //     has accepted alone. Reads report the former as evicted, and lack the latter without a notice.
-//     While a peer runs release 0.6, the stores are not verified first.
-//  6. Lost nodes that may have had both copies of a topic are reported. Exceptions: a peer of
-//     release 0.4 or older is assumed to have repaired its topics after assumedRepairTime, and the
+//  6. Lost nodes that may have had both copies of a topic are reported. Exception: the
 //     loss of one node is not reported, even if it had the only copy of an event.
 //
 // The following sections argue each invariant, and name its checks. The tests are in this package
@@ -154,8 +151,7 @@
 // surviving node instead counts the completed repairs. Two holders that were lost at the same count
 // had no repair between them, and are reported unless zones had kept the copies apart (losses.go).
 // Only a poll in which every member of the unchanged view reports its repair raises the count.
-// Peers of release 0.4 and older cannot report, and count as repaired after assumedRepairTime. A
-// node that knows that its handover has failed records that itself, and reads then have a notice.
+// A node that knows that its handover has failed records that itself, and reads then have a notice.
 //
 // Checked by TestLossOfBothCopiesIsReported, TestFailedPollDoesNotCountAsRepair and
 // TestOnlyTheOriginalDiskEndsAFailedHandover.

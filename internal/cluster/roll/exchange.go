@@ -16,10 +16,9 @@ const exchangeTimeout = time.Minute
 
 // peerContact is the roll's state for one peer.
 type peerContact struct {
-	incarnation    gossip.Life
-	isConnected    bool
-	canExchange    bool // the peer is reachable and its release has a roll
-	listsProcesses bool // the peer's roll has process records
+	incarnation gossip.Life
+	isConnected bool
+	canExchange bool // the peer is reachable
 	// This node has recorded the end of this incarnation in its entry, and in its process record.
 	exitRecorded, crashRecorded bool
 
@@ -64,18 +63,9 @@ func (r *Roll) mergeWhole(encoded []byte) bool {
 	return !reader.HasFailed && r.mergeProcesses(processes, false) && r.Merge(entries)
 }
 
-// ServeLegacyExchange is ServeExchange for a peer of release 0.4 or 0.5, which has only the
-// entries.
-func (r *Roll) ServeLegacyExchange(body []byte) (response []byte, ok bool) {
-	if !r.Merge(body) {
-		return nil, false
-	}
-	return r.AppendEncoded(nil), true
-}
-
 // peerLacksChanges reports whether the roll has to be sent to a peer.
 func (r *Roll) peerLacksChanges(c *peerContact) bool {
-	return c.canExchange && c.confirmedLocalChangeCount != r.localChangeCount && (c.listsProcesses || !r.IsEmpty())
+	return c.canExchange && c.confirmedLocalChangeCount != r.localChangeCount
 }
 
 func (r *Roll) sendChangesToPeers() {
@@ -91,18 +81,10 @@ func (r *Roll) exchangeWithPeer(name string, c *peerContact) {
 	// Changes that are made while the request is in flight, including corrections of its response,
 	// need another exchange.
 	sentVersion := r.localChangeCount
-	kind := wire.RequestHistoryNodeList
-	encode := r.AppendEncoded
-	merge := r.Merge
-	if c.listsProcesses {
-		kind = wire.RequestRoll
-		encode = r.appendWhole
-		merge = r.mergeWhole
-	}
-
-	c.exchange.Call(r.host, name, kind, encode(nil), exchangeTimeout, func(response []byte, err error) bool {
+	body := r.appendWhole(nil)
+	c.exchange.Call(r.host, name, wire.RequestRoll, body, exchangeTimeout, func(response []byte, err error) bool {
 		r.needsRefresh = true
-		if err != nil || !merge(response) {
+		if err != nil || !r.mergeWhole(response) {
 			return false
 		}
 		c.confirmedLocalChangeCount = sentVersion

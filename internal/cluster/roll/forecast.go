@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"kleeblatt/internal/cluster/peer"
 )
 
 const lacksWitnesses = "fewer than two nodes have been running since all copies were last confirmed together with it"
@@ -50,9 +48,6 @@ func (r *Roll) settingsObjection() string {
 	if r.config.ForgetAfter == 0 {
 		return "cluster.forget_after is not set"
 	}
-	if name := r.peerBefore(peer.Release06); name != "" {
-		return "node " + name + " runs a release before 0.6"
-	}
 
 	i := slices.IndexFunc(r.view.reports, func(x viewReport) bool { return !x.hasFailed && x.forgetAfter == 0 })
 	if i >= 0 {
@@ -84,16 +79,10 @@ func (r *Roll) objection() string {
 		}
 	}
 
-	if r.usesProofs() && v.allReport(func(x viewReport) bool { return x.soleLoss == a.Name && !x.isWitness }) {
+	if v.allReport(func(x viewReport) bool { return x.soleLoss == a.Name && !x.isWitness }) {
 		return lacksWitnesses
 	}
 
-	// A peer of release 0.6 reports neither its objection nor whether it is a witness, so only the
-	// outcome shows them.
-	isOverdue := v.isRepaired && r.host.Now() > max(r.releaseTime(a), v.changedAt)+objectedPollInterval
-	if name := r.peerBefore(peer.Release07); name != "" && isOverdue {
-		return "node " + name + " runs release 0.6, with which a restart or another loss cancels that"
-	}
 	return ""
 }
 
@@ -116,8 +105,5 @@ func (r *Roll) pendingCondition(a Absence) string {
 		}
 	}
 
-	if !r.usesProofs() {
-		return "the other nodes agree, which a restart can prevent while one runs release 0.6"
-	}
 	return "the other nodes have confirmed their copies"
 }

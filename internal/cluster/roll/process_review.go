@@ -163,17 +163,9 @@ func (r *Roll) observeProcess(info peer.Info, c *peerContact) {
 // isRecordOutdated reports whether this node has to write the record of a peer that it has been
 // connected to. p may be nil.
 func isRecordOutdated(p *processRecord, info peer.Info) bool {
-	switch {
-	case p == nil:
-		return true
-	case lacksProcessRecords(info) && info.State == gossip.Reachable && p.state != running:
-		// The peer cannot correct its record.
-		return p.state != stopped || p.Incarnation != info.Life.Epoch
-	}
-
 	// A forgotten name is left for the process to correct, because that is how it learns that it
 	// was forgotten.
-	return p.Incarnation < info.Life.Epoch && p.state < released
+	return p == nil || (p.Incarnation < info.Life.Epoch && p.state < released)
 }
 
 // advanceProcess moves the record of another node to a state, and reports whether that is a later

@@ -23,9 +23,6 @@ import (
 //
 // Then they release it, once the longest of their times has passed. That step polls all nodes too,
 // because the record may be from an old disk, or an unreachable node may have seen the return.
-//
-// Release 0.6 knows no proofs. With such a peer, the conditions of the first step, except for the
-// verification, have to hold at the time of the second.
 
 // storeVerification is the state of Config.VerifyStores in the current view.
 type storeVerification struct {
@@ -86,21 +83,8 @@ func (r *Roll) latestRecord(name string) *processRecord {
 func (r *Roll) isReplaced(name string) bool {
 	p := r.latestRecord(name)
 
-	// A proof does not cover stranded events, which had no other copy. A peer of release 0.6 would
-	// not withdraw it after a return.
-	return p != nil && p.isReplaced && !slices.Contains(r.nodeSummary.StrandedNodes, name) && r.usesProofs()
-}
-
-func (r *Roll) usesProofs() bool { return r.peerBefore(peer.Release07) == "" }
-
-// peerBefore returns a connected peer that runs an earlier release than the given one, or "".
-func (r *Roll) peerBefore(release peer.Release) string {
-	for p := range r.host.Peers {
-		if p.Routed() && peer.ReleaseOf(p).IsBefore(release) {
-			return p.Name
-		}
-	}
-	return ""
+	// A proof does not cover stranded events, which had no other copy.
+	return p != nil && p.isReplaced && !slices.Contains(r.nodeSummary.StrandedNodes, name)
 }
 
 func (r *Roll) unreplacedAbsences() []Absence {
@@ -222,11 +206,10 @@ func (v *view) allReport(holds func(viewReport) bool) bool {
 // repaired their topics.
 func (r *Roll) advanceForgetting() {
 	v := &r.view
-	usesProofs := r.usesProofs()
 
 	// A different absenceHash means that some node knows of a return, or of another absent node.
 	allAgree := v.allReport(func(x viewReport) bool {
-		return x.forgetAfter > 0 && (x.absenceHash == v.absenceHash || !usesProofs)
+		return x.forgetAfter > 0 && x.absenceHash == v.absenceHash
 	})
 	if !allAgree {
 		return
@@ -238,10 +221,6 @@ func (r *Roll) advanceForgetting() {
 	// A second loss voids the proof even if only one node has seen it.
 	case !isSole || !v.allReport(func(x viewReport) bool { return x.soleLoss == a.Name }):
 		return
-	case !usesProofs:
-		if r.isWitnessOf(a.Name) && r.isDueForRelease(a) {
-			r.releaseDueNodes()
-		}
 	case r.objection() != "":
 		return
 	// The repair covers only the per-topic histories, possibly in memory. The proof needs all

@@ -80,14 +80,7 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 	}
 
 	c.isConnected = connected
-	c.canExchange = p.State == gossip.Reachable && !lacksRoll(p)
-
-	// Membership may report that after the link is up.
-	if listsProcesses := !lacksProcessRecords(p); c.listsProcesses != listsProcesses {
-		c.listsProcesses = listsProcesses
-		c.exchange.Reset()
-		c.confirmedLocalChangeCount = 0
-	}
+	c.canExchange = p.State == gossip.Reachable
 	r.observeProcess(p, c)
 
 	// wasCutOff and Refusing describe the previous process of a peer that has returned, until it is
@@ -113,8 +106,6 @@ func (r *Roll) recordExit(p peer.Info, c *peerContact, e *entry) {
 	exited := p.State == gossip.Buried
 
 	switch {
-	case p.Routed() && lacksRoll(p): // the node was downgraded to a release without a roll
-		r.setState(e, holdsNoEvents)
 	// The process has certainly ended, and its memory with it. If its handover has failed, a
 	// stranded entry reports that.
 	case exited && !e.hasDisk:
@@ -166,13 +157,6 @@ func (r *Roll) endAfterLeaveGrace(e *entry, since int64) {
 		e.changedAt = since // expireEntries must not wait for Config.LeaveGrace again
 	}
 }
-
-// lacksRoll reports whether a peer has announced a release without a roll.
-func lacksRoll(p peer.Info) bool { return peer.ReleaseOf(p).IsBefore(peer.Release04) }
-
-// lacksProcessRecords reports whether a peer has announced a release whose roll, if any, has only
-// entries.
-func lacksProcessRecords(p peer.Info) bool { return peer.ReleaseOf(p).IsBefore(peer.Release06) }
 
 // expireEntries marks the dead nodes without a disk as having no events once LeaveGrace has passed,
 // and removes expired entries. These changes need no exchange, because all nodes make them at the

@@ -89,60 +89,47 @@ func TestCensusOfOnePeer(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		{"reachable", holds, peer.Info{State: gossip.Reachable, LinkProtocol: 4}, 0, "asked complete"},
+		{"reachable", holds, peer.Info{State: gossip.Reachable, IsEstablished: true}, 0, "asked complete"},
 		{"just started", holds, peer.Info{State: gossip.Hidden, Alive: true}, 0, "arriving complete"},
 		{"never linked", holds, peer.Info{State: gossip.Hidden, Alive: true}, waited, "absent"},
 		{"crashed before any roll has arrived", nil, peer.Info{State: gossip.Hidden, Refusing: true}, waited, "absent"},
 		{"shut down before any roll has arrived", nil, peer.Info{State: gossip.Buried}, waited, "absent"},
-		{"suspect", holds, peer.Info{State: gossip.Suspect, LinkProtocol: 4}, waited, "absent"},
+		{"suspect", holds, peer.Info{State: gossip.Suspect, IsEstablished: true}, waited, "absent"},
 		{
-			"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, Unrouted: true, LinkProtocol: 4}, waited,
+			"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, Unrouted: true, IsEstablished: true},
+			waited,
 			"excused",
 		},
 		{
-			"crashed long ago", holds, peer.Info{State: gossip.Gone, Refusing: true, Unrouted: true, LinkProtocol: 4},
+			"crashed long ago", holds,
+			peer.Info{State: gossip.Gone, Refusing: true, Unrouted: true, IsEstablished: true},
 			time.Hour, "complete",
 		},
 		{
 			"crashed with a store", stores, peer.Info{
-				State:        gossip.Gone,
-				Refusing:     true,
-				Unrouted:     true,
-				LinkProtocol: 4,
+				State:         gossip.Gone,
+				Refusing:      true,
+				Unrouted:      true,
+				IsEstablished: true,
 			}, time.Hour, "absent excused",
 		},
 		{
 			"reachable, but given up by a node behind a firewall", presumedDead,
-			peer.Info{State: gossip.Reachable, LinkProtocol: 4}, 0, "asked complete",
+			peer.Info{State: gossip.Reachable, IsEstablished: true}, 0, "asked complete",
 		},
 		{
-			"suspect, and given up by that node", presumedDead, peer.Info{State: gossip.Suspect, LinkProtocol: 4}, 0,
+			"suspect, and given up by that node", presumedDead, peer.Info{State: gossip.Suspect, IsEstablished: true},
+			0,
 			"absent",
 		},
-		{"exited", holds, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "complete"},
-		{"exited with a store", stores, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "absent excused"},
+		{"exited", holds, peer.Info{State: gossip.Buried, IsEstablished: true}, 0, "complete"},
+		{"exited with a store", stores, peer.Info{State: gossip.Buried, IsEstablished: true}, 0, "absent excused"},
 		{
-			"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, Unrouted: true, LinkProtocol: 4}, waited,
+			"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, Unrouted: true, IsEstablished: true},
+			waited,
 			"complete",
 		},
-		{
-			"downgraded", stores,
-			peer.WithRelease(peer.Info{State: gossip.Reachable, LinkProtocol: 3, Life: gossip.Life{Epoch: 2}},
-				peer.Release03), 0, "asked outdated complete",
-		},
-		{"in a handshake", stores, peer.Info{State: gossip.Reachable, LinkProtocol: 1}, 0, "asked complete"},
-		{
-			"0.3, cut off", nil, peer.WithRelease(peer.Info{State: gossip.Gone, Unrouted: true, LinkProtocol: 3},
-				peer.Release03), time.Hour, "absent",
-		},
-		{
-			"0.3, shut down", nil, peer.WithRelease(peer.Info{State: gossip.Buried, LinkProtocol: 3}, peer.Release03),
-			0, "complete",
-		},
-		{
-			"0.2", nil, peer.WithRelease(peer.Info{State: gossip.Reachable, LinkProtocol: 2}, peer.Release02), 0,
-			"outdated",
-		},
+		{"in a handshake", stores, peer.Info{State: gossip.Reachable}, 0, "asked complete"},
 	} {
 		n := newNode("a")
 		c.peer.Name = "b"
@@ -168,7 +155,6 @@ func describe(c *NodeSummary) string {
 	}
 	add("asked", len(c.Holders) > 0)
 	add("arriving", c.AwaitsJoiningNode)
-	add("outdated", c.HasLegacyNode)
 	add("absent", len(c.AbsentNodes) > 0)
 	add("excused", c.HasAllEvents(false) && !c.HasAllEvents(true))
 	add("complete", c.HasAllEvents(true))
@@ -256,7 +242,7 @@ func TestOldForgetDoesNotHideALaterProcessFromItsPeer(t *testing.T) {
 	b.Merge(encode(holding("c", 2000)))
 	for _, state := range []gossip.PeerState{gossip.Reachable, gossip.Hidden} {
 		b.peers = []peer.Info{
-			{Name: "c", State: state, Life: gossip.Life{Epoch: 2000}, LinkProtocol: wire.LatestProtocolVersion},
+			{Name: "c", State: state, Life: gossip.Life{Epoch: 2000}, IsEstablished: true},
 		}
 		b.PeersChanged()
 		b.Tick()

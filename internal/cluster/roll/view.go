@@ -8,7 +8,6 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
 )
@@ -18,7 +17,7 @@ import (
 // is draining, and the copies of all absent nodes are replaced.
 //
 //	request:  for each lost process: name, incarnation
-//	response: the fields of a viewReport; release 0.5 sends only the first two, and release 0.6 the first six
+//	response: the fields of a viewReport
 
 const (
 	// The pause between two rounds of polls is a quarter of the view's age, within these bounds.
@@ -28,9 +27,6 @@ const (
 	// absent ones.
 	objectedPollInterval = int64(10 * time.Second)
 	pollTimeout          = 5 * time.Second
-	// assumedRepairTime is how long after a change a peer of release 0.4 or older, which refuses
-	// the request, counts as finished.
-	assumedRepairTime = int64(10 * time.Second)
 )
 
 // member is a process in a view.
@@ -122,21 +118,15 @@ func parseViewReport(b []byte) (x viewReport, ok bool) {
 	r := wire.Reader{Unread: b}
 	x.hasRepaired = r.ReadUint(1) == 1
 	x.hasNewDisk = r.ReadUint(1) == 1
-
-	if len(r.Unread) > 0 {
-		x.viewHash = r.ReadUint(math.MaxUint64)
-		x.isLeaving = r.ReadUint(1) == 1
-		x.forgetAfter = readAge(&r)
-		x.soleLoss = string(r.ReadText())
-	}
-
-	if len(r.Unread) > 0 {
-		x.absenceHash = r.ReadUint(math.MaxUint64)
-		x.objection = string(r.ReadText())
-		x.isWitness = r.ReadUint(1) == 1
-		x.hasVerifiedStores = r.ReadUint(1) == 1
-		x.storeObstacle = string(r.ReadText())
-	}
+	x.viewHash = r.ReadUint(math.MaxUint64)
+	x.isLeaving = r.ReadUint(1) == 1
+	x.forgetAfter = readAge(&r)
+	x.soleLoss = string(r.ReadText())
+	x.absenceHash = r.ReadUint(math.MaxUint64)
+	x.objection = string(r.ReadText())
+	x.isWitness = r.ReadUint(1) == 1
+	x.hasVerifiedStores = r.ReadUint(1) == 1
+	x.storeObstacle = string(r.ReadText())
 
 	return x, !r.HasFailed
 }
@@ -324,13 +314,7 @@ func (r *Roll) pollView() {
 			if err == nil && isValid {
 				r.applySuccessorReport(m.Process, report.hasNewDisk)
 			} else {
-				// A timeout or a lost link proves nothing. Only a peer that is known to lack the
-				// request is assumed to finish in time.
-				cannotReport := peer.IsRejection(err) && peer.ReleaseOf(r.peerInfo(m.Name)).IsBefore(peer.Release05)
-				report = viewReport{
-					hasFailed:   true,
-					hasRepaired: cannotReport && r.host.Now() >= v.changedAt+assumedRepairTime,
-				}
+				report = viewReport{hasFailed: true}
 			}
 
 			report.node = m.Name

@@ -20,7 +20,7 @@ type Request struct {
 
 const encodedRequestBytes = 1 + 3*8
 
-// Encode returns the step in 1 byte, the view in 8, and 16 zeros, which release 0.7 requires.
+// Encode returns the step in 1 byte, the view in 8, and 16 zeros, which ParseRequest requires.
 func (r Request) Encode() []byte {
 	b := make([]byte, encodedRequestBytes)
 	b[0] = byte(r.Step)

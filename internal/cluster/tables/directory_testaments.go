@@ -205,10 +205,6 @@ func (d *Directory) TakeOrphaned() (testaments []HandoffItem) {
 // HasOrphaned reports whether TakeOrphaned would return anything.
 func (d *Directory) HasOrphaned() bool { return len(d.orphanedTestaments) > 0 }
 
-// ExpectPublication sets whether a survivor publishes the orphaned testaments. If so, those from
-// NextEvent have wire.FlagLocalCopy.
-func (d *Directory) ExpectPublication(on bool) { d.metaEventQueue.testamentsAreCopies = on }
-
 // HoldTestaments makes NextEvent stop at the next testament, or continue. That lets the publication
 // precede both the local copy and the leave events.
 func (d *Directory) HoldTestaments(on bool) { d.metaEventQueue.holdsTestaments = on }

@@ -37,8 +37,7 @@ type metaEventQueue struct {
 	matchScratch []*topics.Entry
 	encodeBuffer []byte
 
-	holdsTestaments     bool // see Directory.HoldTestaments
-	testamentsAreCopies bool // see Directory.ExpectPublication
+	holdsTestaments bool // see Directory.HoldTestaments
 }
 
 // queuedMetaEvent is one event of one realm. It has either a session's element, explicit arguments,
@@ -138,10 +137,7 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 	if item.testamentFrame != "" {
 		var f wire.Frame
 		_ = f.Parse(wamp.UnsafeBytes(item.testamentFrame)) // it was parsed when it was stored
-		f.Flags |= wire.FlagOrphaned
-		if n.testamentsAreCopies {
-			f.Flags |= wire.FlagLocalCopy
-		}
+		f.Flags |= wire.FlagOrphaned | wire.FlagLocalCopy
 		n.encodeBuffer = wire.AppendFrame(n.encodeBuffer[:0], &f)
 		return n.encodeBuffer, true
 	}

@@ -118,11 +118,8 @@ func (s *Service) missingPeerReason(node string, err error) string {
 	switch p, known := s.cluster.Peer(node); {
 	case known && !p.Routed(), !known && node != s.config.NodeName:
 		return reasonUnreachable
-	case isTooOld(p, err), errors.Is(err, wire.ErrUnknownRequest):
+	case errors.Is(err, wire.ErrUnknownRequest):
 		return reasonOlderVersion
 	}
 	return reasonNoResponse
 }
-
-// isTooOld reports whether a peer's version explains why a request has failed.
-func isTooOld(p peer.Info, err error) bool { return p.Outdated && peer.IsRejection(err) }

@@ -17,21 +17,10 @@ import (
 
 func mustQueryForSessions(p peer.Info) bool { return p.Directory == peer.DirectoryQueried }
 
-// isLegacyWithoutSessions reports whether the peer p runs release 0.1 and has no session in the
-// local directory. Such a peer does not announce whether it replicates its sessions, so it may have
-// sessions that this node does not know.
-func (s *Service) isLegacyWithoutSessions(p peer.Info) bool {
-	return p.Directory == "" && s.directory.Of(p.Slot) == 0
-}
-
-func (s *Service) mayHaveUnreplicatedSessions(p peer.Info) bool {
-	return mustQueryForSessions(p) || s.isLegacyWithoutSessions(p)
-}
-
 // isDirectoryPartial reports whether the local directory may lack the sessions of a peer to which
 // this node routes messages.
 func (s *Service) isDirectoryPartial() bool {
-	return peer.AnyMatches(s.cluster, func(p peer.Info) bool { return p.Routed() && s.mayHaveUnreplicatedSessions(p) })
+	return peer.AnyMatches(s.cluster, func(p peer.Info) bool { return p.Routed() && mustQueryForSessions(p) })
 }
 
 func (s *Service) unreplicatedSessions(q *route.Query) tables.PartialResponse {
@@ -64,32 +53,10 @@ func (s *Service) handleSessionQuery(q *route.Query, respond func(route.Response
 		return
 	}
 
-	queryPeers := func(q *route.Query, from func(peer.Info) bool, each func(*tables.PartialResponse)) {
-		join.Add()
-		s.requestPeerResults(q, from, each, func(all bool) {
-			complete = complete && all
-			join.Done()
-		})
-	}
-	queryPeers(q, mustQueryForSessions, merged.Add)
-	if q.Kind != route.QuerySessionCount {
-		queryPeers(q, s.isLegacyWithoutSessions, merged.Add)
-		return
-	}
-
-	// A node of release 0.1 would include other nodes' replicated sessions in its count, so they
-	// would be counted twice. Request its session ids instead, and count only those that the local
-	// directory lacks.
-	listQuery := *q
-	listQuery.Kind = route.QuerySessionList
-	countedSessionIDs := map[uint64]bool{}
-	queryPeers(&listQuery, s.isLegacyWithoutSessions, func(p *tables.PartialResponse) {
-		for _, id := range p.IDs {
-			if _, _, known := s.directory.Who(q.Realm, id); !known && !countedSessionIDs[id] {
-				countedSessionIDs[id] = true
-				merged.Count++
-			}
-		}
+	join.Add()
+	s.requestPeerResults(q, mustQueryForSessions, merged.Add, func(all bool) {
+		complete = complete && all
+		join.Done()
 	})
 }
 
@@ -108,7 +75,7 @@ func (s *Service) handleUsersQuery(q *route.Query, respond func(route.Response))
 
 // fetchConnectionDetails requests a session's transport details from the event loop that serves the
 // session. These details are not replicated, to save memory. The done function receives nil if the
-// session's node does not respond or runs release 0.1.
+// session's node does not respond.
 func (s *Service) fetchConnectionDetails(q *route.Query, done func(details []byte)) {
 	_, slot, known := s.directory.Who(q.Realm, q.Session)
 	if known && slot == 0 {
@@ -116,7 +83,7 @@ func (s *Service) fetchConnectionDetails(q *route.Query, done func(details []byt
 		return
 	}
 
-	shouldQueryPeer := s.mayHaveUnreplicatedSessions
+	shouldQueryPeer := mustQueryForSessions
 	if known {
 		shouldQueryPeer = selectPeerInSlot(slot)
 	}

@@ -95,14 +95,8 @@ func (s *Service) removeLocalSubscriber(q *route.Query, done func(tables.Partial
 	})
 }
 
-// handleGetEvents implements wamp.subscription.get_events. If the events come from the replay
-// buffers, the worker has already built the response, and this function only passes it on.
+// handleGetEvents implements wamp.subscription.get_events.
 func (s *Service) handleGetEvents(q *route.Query, respond func(route.Response)) {
-	if q.Prepared != nil {
-		respond(*q.Prepared)
-		return
-	}
-
 	switch {
 	case history.ConfigForQuery(s.config.Realms, q) != nil:
 		s.readPlainHistory(q, respond)

@@ -30,8 +30,6 @@ func (s *Service) GatherTraffic(q traffic.Query, each func(node string, report [
 			each(node, slices.Clone(response), "")
 		case !known || !p.Routed():
 			each(node, nil, "not reachable")
-		case isTooOld(p, err):
-			each(node, nil, "its version does not report traffic")
 		default:
 			each(node, nil, "not responding")
 		}

@@ -12,11 +12,4 @@
 // A node accepts confirmations from its own zone 250 ms after its last link to another zone has
 // become suspect. The events that it then acknowledges do not survive the loss of its zone until a
 // link is back.
-//
-// # Older nodes
-//
-// Releases 0.2 to 0.4 ignore zones. Two nodes that place a history differently would each pass it
-// on to the other, so histories are placed without zones while such a node can be a replica
-// (Node.IgnoresZones). Each node chooses the replicas of its replay buffers alone and announces
-// them, so those always follow the zones.
 package placement

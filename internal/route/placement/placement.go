@@ -4,8 +4,6 @@ package placement
 type Node struct {
 	Name string
 	Zone string // "" if the node has no zone
-	// IgnoresZones is true if the node runs release 0.4 or older.
-	IgnoresZones bool
 }
 
 // SameZone reports whether two different nodes with these zones may fail together. A node without a
@@ -16,8 +14,6 @@ func SameZone(a, b string) bool { return a != "" && a == b }
 // zero value is ready to use. Among nodes with equal scores, it prefers the one that was considered
 // first.
 type Choice[N any] struct {
-	IgnoreZones bool // selects the two highest scores, wherever the nodes are
-
 	best, runnerUp  candidate[N]
 	bestInOtherZone candidate[N] // the best node outside the zone of best
 }
@@ -57,7 +53,7 @@ func (c *Choice[N]) Consider(node N, zone string, score uint64) {
 // were fewer candidates. The remaining entries are then zero.
 func (c *Choice[N]) Holders() (nodes [2]N, n int) {
 	second := &c.runnerUp
-	if c.bestInOtherZone.isSet && !c.IgnoreZones {
+	if c.bestInOtherZone.isSet {
 		second = &c.bestInOtherZone
 	}
 

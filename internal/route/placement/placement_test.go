@@ -14,8 +14,8 @@ type scoredNode struct {
 	score uint64
 }
 
-func choose(nodes []scoredNode, ignoreZones bool) []scoredNode {
-	choice := Choice[scoredNode]{IgnoreZones: ignoreZones}
+func choose(nodes []scoredNode) []scoredNode {
+	var choice Choice[scoredNode]
 	for _, n := range nodes {
 		choice.Consider(n, n.zone, n.score)
 	}
@@ -37,7 +37,7 @@ func TestChoice(t *testing.T) {
 		{"a node without a zone", []scoredNode{{"a", 2}, {"a", 3}, {"", 1}}, "[{a 3} { 1}]"},
 		{"equal scores", []scoredNode{{"a", 1}, {"b", 1}, {"c", 1}}, "[{a 1} {b 1}]"},
 	} {
-		if got := fmt.Sprint(choose(c.nodes, false)); got != c.want {
+		if got := fmt.Sprint(choose(c.nodes)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -54,18 +54,15 @@ func TestChoiceProperties(t *testing.T) {
 		ranked := slices.SortedFunc(slices.Values(nodes), func(a, b scoredNode) int {
 			return cmp.Compare(b.score, a.score)
 		})
-		if got := choose(nodes, true); !slices.Equal(got, ranked[:2]) {
-			t.Fatalf("ignoring the zones of %v: got %v", nodes, got)
-		}
 		second := 1 + max(slices.IndexFunc(ranked[1:], func(n scoredNode) bool {
 			return !SameZone(n.zone, ranked[0].zone)
 		}), 0)
-		got := choose(nodes, false)
+		got := choose(nodes)
 		if !slices.Equal(got, []scoredNode{ranked[0], ranked[second]}) {
 			t.Fatalf("%v: got %v", nodes, got)
 		}
 		for i, leaving := range nodes {
-			after := choose(slices.Delete(slices.Clone(nodes), i, i+1), false)
+			after := choose(slices.Delete(slices.Clone(nodes), i, i+1))
 			if slices.ContainsFunc(got, func(n scoredNode) bool { return n != leaving && !slices.Contains(after, n) }) {
 				t.Fatalf("%v: the holders change from %v to %v when %v leaves", nodes, got, after, leaving)
 			}
@@ -84,7 +81,7 @@ func TestSharesOfUnequalZones(t *testing.T) {
 			for i := range nodes {
 				nodes[i] = scoredNode{zones[i : i+1], random.Uint64()}
 			}
-			if slices.Contains(choose(nodes, false), nodes[len(nodes)-1]) {
+			if slices.Contains(choose(nodes), nodes[len(nodes)-1]) {
 				held++
 			}
 		}

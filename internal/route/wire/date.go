@@ -8,12 +8,9 @@ import (
 
 // A publication's date travels as the only item of Filter.Eligible, without topics.HasEligible.
 // That list is free, because no history records a publication with the option eligible.
-// Every release decodes such a frame and ignores the date, so it needs no protocol version, and can
-// be sent before a link has negotiated one, or in a page of a replay buffer.
 
 // FlagDated in a publication means that the frame includes the Date field. It cannot be combined
-// with topics.HasEligible. It shares its bit with a flag of calls, so releases before 0.11 accept
-// and ignore it.
+// with topics.HasEligible. It shares its bit with a flag of calls.
 const FlagDated = FlagCallerSupportsPassthru
 
 // filterFlags are the flags whose fields are encoded among the lists of the filter.

@@ -72,13 +72,11 @@ const (
 )
 
 // FlagSkippable in an Invoke frame allows the callee's worker to refuse the call with
-// RefusedFailing. It shares its bit with a flag of publications, so releases before 0.9 accept and
-// ignore it.
+// RefusedFailing. It shares its bit with a flag of publications.
 const FlagSkippable = FlagExcludeMe
 
 // FlagOrphaned in a PublishTestament frame means that the session's node is gone, and another node
-// publishes the testament. It shares its bit with a flag of calls, so releases before 0.11 accept
-// and ignore it.
+// publishes the testament. It shares its bit with a flag of calls.
 const FlagOrphaned = FlagMoreChunks
 
 // FlagLocalCopy marks the copy of an orphaned testament that a node delivers to its own
@@ -152,7 +150,7 @@ var ErrFrame = errors.New("wire: malformed forward frame")
 
 // AppendFrame appends the encoded frame to dst.
 func AppendFrame(dst []byte, f *Frame) []byte {
-	dst = append(dst, requiredVersion(f.Kind, f.Flags), byte(f.Kind))
+	dst = append(dst, formatOf(f.Kind, f.Flags), byte(f.Kind))
 	flags := f.Flags &^ flagPassthruOptions
 	if f.Pass.N > 0 {
 		flags |= flagPassthruOptions
@@ -193,8 +191,6 @@ func AppendFrame(dst []byte, f *Frame) []byte {
 		if f.Call == 0 {
 			return appendPausingSubscriber(dst, f)
 		}
-		// Releases up to 0.3 ignore the Call and Worker fields. They pause the callee for
-		// limits.pause, as they would pause a publisher.
 		return append(appendUint(dst, f.Call), f.Worker)
 	case RefuseCall:
 		dst = appendUint(dst, f.Call)

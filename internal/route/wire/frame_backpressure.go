@@ -8,12 +8,11 @@ const FlagTransferOnly uint16 = 1
 
 // FlagInBurst in a Backpressure frame reports that a burst has congested the subscriber. In a
 // publication, it reports that the publisher continues that burst. It shares its bit with a flag of
-// calls, so releases before 0.10 accept and ignore it.
+// calls.
 const FlagInBurst = FlagProgress
 
 // appendPausingSubscriber completes a Backpressure frame that names no call. If the frame is for a
-// publisher, Frame.From is the subscriber. Releases up to 0.8 ignore these fields, and pause any
-// publisher.
+// publisher, Frame.From is the subscriber.
 func appendPausingSubscriber(dst []byte, f *Frame) []byte {
 	if f.From.Session == 0 {
 		return dst

@@ -163,7 +163,7 @@ func TestFrameRoundTrip(t *testing.T) {
 		if IsCall(b) != (f.Kind == Invoke) || IsEvent(b) != publish {
 			t.Fatal("taken for another kind")
 		}
-		b[0] = LatestProtocolVersion + 1
+		b[0] = latestFormat + 1
 		if got.Parse(b) == nil {
 			t.Fatal("a frame of a later version is accepted")
 		}

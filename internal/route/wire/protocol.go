@@ -1,42 +1,21 @@
 package wire
 
-// LatestProtocolVersion is the latest version of the node-to-node protocol. It uses the same
-// numbering as transport/link, which negotiates a version with each peer. "Versions" in doc.go
-// explains how to add a frame kind or a field.
-const LatestProtocolVersion = 4
-
-// Release 0.1 speaks version 1. Release 0.2 speaks version 2, which has the same frames. Later
-// kinds and flags belong to version 3, which release 0.3 speaks. Version 4 has the same frames, and
-// further requests.
+// A frame's first byte is its format. It is part of stored frames, and of the digests that nodes
+// compare, so the value for a given frame must never change.
 const (
-	lastKindOfV1 = AcceptProgressiveCall
-	flagsOfV1    = FlagTombstone<<1 - 1
+	formatPlain     = 1
+	formatSequenced = 3 // the frame has one of the flags above plainFlags, or concerns the event store
+	latestFormat    = 4
+
+	plainFlags = FlagTombstone<<1 - 1
 )
 
-// requiredVersion returns the lowest protocol version that can decode a frame, which is the frame's
-// first byte.
-func requiredVersion(kind Kind, flags uint16) uint8 {
-	if kind > lastKindOfV1 || flags > flagsOfV1 {
-		return 3
+func formatOf(kind Kind, flags uint16) uint8 {
+	if kind == EventStoreMessage || flags > plainFlags {
+		return formatSequenced
 	}
-	return 1
+	return formatPlain
 }
 
-// flagsKnownTo returns the flags that a protocol version supports.
-func flagsKnownTo(version uint8) uint16 {
-	if version < 3 {
-		return flagsOfV1
-	}
-	return 1<<16 - 1
-}
-
-// DowngradeFrame appends the frame b without the fields that a peer of the given version does not
-// support. It returns nil if that version does not support the frame's kind, or if b is malformed.
-func DowngradeFrame(dst, b []byte, version uint8) []byte {
-	var f Frame
-	if f.Parse(b) != nil || requiredVersion(f.Kind, 0) > version {
-		return nil
-	}
-	f.Flags &= flagsKnownTo(version)
-	return AppendFrame(dst, &f)
-}
+// IsSequenced reports whether a frame is a numbered publication or a message between event stores.
+func IsSequenced(frame []byte) bool { return frame[0] >= formatSequenced }

@@ -63,7 +63,7 @@ func (r *Reader) Err() error {
 }
 
 func (r *Reader) readFrameKind() Kind {
-	if len(r.Unread) < 2 || r.Unread[0] == 0 || r.Unread[0] > LatestProtocolVersion {
+	if len(r.Unread) < 2 || r.Unread[0] == 0 || r.Unread[0] > latestFormat {
 		r.HasFailed = true
 		r.Unread = nil
 		return 0

@@ -12,8 +12,7 @@ var (
 	ErrLinkLost       = errors.New("its link has failed")
 	ErrRequestTimeout = errors.New("it has not responded in time")
 
-	// ErrUnknownRequest means that the peer has no handler for the kind. Releases before 0.7 report
-	// that as ErrRequestRefused.
+	// ErrUnknownRequest means that the peer has no handler for the kind.
 	ErrUnknownRequest = errors.New("it does not know the request")
 	// ErrRequestRefused means that the peer's handler has failed.
 	ErrRequestRefused = errors.New("it has refused the request")

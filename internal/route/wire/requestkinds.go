@@ -6,7 +6,7 @@ type RequestKind uint8
 
 // These are all node-to-node requests. The numbers are part of the protocol, so they never change
 // and are never reused. Write each number out, in ascending order, which TestRequestKindsAreUnique
-// checks.
+// checks. 16, 21, 41, 46 and 64 to 67 have been used.
 const (
 	// RequestPing has an arbitrary body, which the response repeats.
 	RequestPing RequestKind = 1
@@ -20,10 +20,6 @@ const (
 	// The following requests concern nodes that join or leave (internal/cluster/handover and
 	// internal/cluster).
 
-	// RequestHandoffState fetches the retained events and testaments of absent nodes, which are
-	// divided into hash buckets. If the body is empty, the response holds a hash of each bucket. If
-	// the body holds a bucket number, the response holds that bucket's items.
-	RequestHandoffState RequestKind = 16
 	// RequestLeaving has no body, and announces that the sender is about to leave. The receiver
 	// responds when it has taken over its share of the sender's state.
 	RequestLeaving RequestKind = 17
@@ -31,68 +27,53 @@ const (
 	// still return, 0 if not, and empty if the receiver has never met it.
 	RequestNodeMayReturn RequestKind = 18
 	// RequestForgetAddresses has the nodes that an operator has forgotten (swim.Swim.Forgotten).
-	// The response is empty. Releases before 0.5 do not know this request.
+	// The response is empty.
 	RequestForgetAddresses RequestKind = 19
 	// RequestRoll exchanges the roll, which lists the nodes of the cluster (internal/cluster/roll).
-	// The body is the sender's roll, and the response the receiver's. Releases before 0.6 do not
-	// know this request.
+	// The body is the sender's roll, and the response the receiver's.
 	RequestRoll RequestKind = 20
-	// RequestSafeToStop has the hash of the sender's view, in 8 bytes. The response is the reason
-	// why no node should be stopped now, or is empty. Releases before 0.6 do not know this request.
-	RequestSafeToStop RequestKind = 21
-	// RequestStopCheck supersedes RequestSafeToStop since 0.7. It has a safety.Request, and the
-	// response a safety.Report.
+	// RequestStopCheck has a safety.Request, and its response a safety.Report.
 	RequestStopCheck RequestKind = 22
-	// RequestCompareHandoff supersedes RequestHandoffState since 0.7, and covers all retained
-	// events.
+	// RequestCompareHandoff fetches the retained events, and the testaments of absent nodes.
 	RequestCompareHandoff RequestKind = 23
 	// RequestRecentUsers has no body. The response lists the users that have disconnected and are
-	// still within their grace period (tables.AppendRecentUsers). Releases before 0.4 do not know
-	// this request.
+	// still within their grace period (tables.AppendRecentUsers).
 	RequestRecentUsers RequestKind = 24
 	// RequestFetchHandoff has no body. The receiver responds when it has fetched the sender's state
 	// with RequestCompareHandoff.
 	RequestFetchHandoff RequestKind = 25
 	// RequestReadiness has no body. The response is 1 if the receiver has begun to serve clients,
-	// and otherwise empty. Releases before 0.10 do not know this request.
+	// and otherwise empty.
 	RequestReadiness RequestKind = 26
 	// RequestPublishTestaments has testaments of a node that is gone (tables.AppendHandoffItem).
 	// The response is empty once the receiver has published them and they can survive its crash, or
-	// 1 if it still reaches their node. Releases before 0.11 do not know this request.
+	// 1 if it still reaches their node.
 	RequestPublishTestaments RequestKind = 27
 
 	// RequestConnectionInfo has a session ID. The response describes that session's connection, or
 	// is empty (internal/ops/metaapi).
 	RequestConnectionInfo RequestKind = 32
 	// RequestTableChanges has no body. The receiver sends its empty response behind the table
-	// changes that it has confirmed to its clients (internal/cluster). Releases before 0.11 do not
-	// know this request, but their refusal also follows their changes.
+	// changes that it has confirmed to its clients (internal/cluster).
 	RequestTableChanges RequestKind = 36
 
 	// The following requests serve histories with per_topic, and internal/cluster/pertopic defines
-	// their formats. The first two exist since link protocol 3, and the others since protocol 4.
+	// their formats.
 
 	// RequestTopicPush sends new events to a replica of their topics.
 	RequestTopicPush RequestKind = 40
-	// RequestTopicRead reads the receiver's copy of a topic's history in a single response.
-	RequestTopicRead RequestKind = 41
 	// RequestTopicHandover sends the events of topics for which the receiver has become a replica.
 	RequestTopicHandover RequestKind = 42
 	// RequestAwaitTopicHandover lets a starting node wait until it has received the topic histories
 	// that it must store. The receiver responds after it has sent its last RequestTopicHandover to
 	// that node.
 	RequestAwaitTopicHandover RequestKind = 43
-	// RequestTopicFetchChunk reads one chunk of the receiver's copy of a topic's history. It
-	// supersedes RequestTopicRead.
+	// RequestTopicFetchChunk reads one chunk of the receiver's copy of a topic's history.
 	RequestTopicFetchChunk RequestKind = 44
 	// RequestTopicOffer precedes RequestTopicHandover, to find out which topics' histories the
 	// receiver needs.
 	RequestTopicOffer RequestKind = 45
-	// RequestHistoryNodeList is RequestRoll for releases 0.4 and 0.5, whose rolls list only the
-	// nodes that may hold events.
-	RequestHistoryNodeList RequestKind = 46
 	// RequestEvictedTopics sends a part of the table of topics that were evicted as a whole.
-	// Release 0.4 refuses it.
 	RequestEvictedTopics RequestKind = 47
 
 	// RequestSettingsChecksums has no body, or one byte that makes the receiver compare its own
@@ -101,7 +82,7 @@ const (
 	RequestSettingsChecksums RequestKind = 48
 
 	// The following requests carry out operators' actions (internal/ops/metaapi), and have JSON
-	// bodies. Release 0.2 does not know the request kinds 56 to 58.
+	// bodies.
 
 	// RequestSearchSessions has an admin.SessionQuery. The response is a list of admin.Session.
 	RequestSearchSessions RequestKind = 49
@@ -118,13 +99,10 @@ const (
 	RequestReload RequestKind = 58
 
 	// RequestHistoryRepairStatus queries whether the receiver has copied its topics again after the
-	// loss of some nodes (internal/cluster/roll). Release 0.4 refuses it.
+	// loss of some nodes (internal/cluster/roll).
 	RequestHistoryRepairStatus RequestKind = 59
 
-	// 64 to 67 are reserved, because release 0.2 used them.
-
 	// The following requests serve histories with the option disks (internal/cluster/pertopic).
-	// Release 0.4 refuses them.
 
 	// RequestSyncedPush is RequestTopicPush for such histories. The receiver responds once the
 	// events are on its disk.
@@ -138,8 +116,7 @@ const (
 	RequestSyncedHistories RequestKind = 75
 
 	// RequestTopicCompare has the digests of per-topic histories, and the response describes the
-	// receiver's copies that differ (internal/cluster/pertopic). Releases before 0.6 do not know
-	// it.
+	// receiver's copies that differ (internal/cluster/pertopic).
 	RequestTopicCompare RequestKind = 76
 
 	// Revocations (internal/cluster/revocations). Entries are encoded by
@@ -158,7 +135,7 @@ const (
 	RequestRevocationExchange RequestKind = 82
 
 	// The following requests concern the decisions of authorizers (internal/cluster), and have a
-	// User as their body. Releases before 0.5 do not know them.
+	// User as their body.
 
 	// RequestRecheckUser makes the receiver authorize the user's grants again. It fails unless all
 	// of them were decided.
@@ -168,7 +145,7 @@ const (
 	RequestDiscardDecisions RequestKind = 84
 
 	// RequestRelayReport lists the processes that have relayed from PostgreSQL
-	// (internal/cluster/strangers). Releases before 0.8 do not know it.
+	// (internal/cluster/strangers).
 	RequestRelayReport RequestKind = 85
 
 	// RequestRevocationHorizon has the sender's revocation.Horizon, and the response the
@@ -183,7 +160,7 @@ const (
 	// the request kinds 97 to 99 begin with the history's name, encoded by history.AppendName.
 
 	// RequestFetchHistories has no body. It makes the receiver fetch the histories that it
-	// replicates from the sender. Release 0.2 does not know it.
+	// replicates from the sender.
 	RequestFetchHistories RequestKind = 96
 	// RequestHistoryIDs returns the IDs of a history's events.
 	RequestHistoryIDs RequestKind = 97
@@ -197,20 +174,17 @@ const (
 	// RequestTraffic has a traffic.Query, and its response a traffic.Report, both in JSON
 	// (internal/ops/metaapi).
 	RequestTraffic RequestKind = 112
-	// RequestTail has a tail.Request, and its response a tail.Report. Releases before 0.7 do not
-	// know it.
+	// RequestTail has a tail.Request, and its response a tail.Report.
 	RequestTail RequestKind = 113
 
 	// RequestLongPoll has a client's request for a long polling transport of the receiver
-	// (internal/web/longpoll). Releases before 0.10 do not know it.
+	// (internal/web/longpoll).
 	RequestLongPoll RequestKind = 116
 
 	// RequestCalleeStates has a realm and a procedure. The response lists the receiver's callees
 	// that are skipped or have abandoned invocations. Both are JSON (internal/ops/metaapi).
-	// Releases before 0.9 do not know it.
 	RequestCalleeStates RequestKind = 120
 	// RequestHistoryTopics has an admin.HistoryTopicQuery. The response is a page of the topics
-	// whose per-topic histories the receiver holds. Both are JSON. Releases before 0.10 do not know
-	// it.
+	// whose per-topic histories the receiver holds. Both are JSON.
 	RequestHistoryTopics RequestKind = 121
 )

@@ -65,8 +65,6 @@ type Report struct {
 	PeerNames []string  // by slot
 	// UnknownRealm is the filter's realm if the node does not serve it.
 	UnknownRealm string
-	// recordsRechecks is false for a report of 0.7, which ends before UnknownRealm.
-	recordsRechecks bool
 }
 
 // Encode returns the encoded report.
@@ -109,10 +107,7 @@ func parseReport(b []byte) (p Report, records [][]Record, err error) {
 		readTexts(&r, &p.PeerNames[i])
 	}
 
-	if len(r.Unread) > 0 {
-		p.recordsRechecks = true
-		readTexts(&r, &p.UnknownRealm)
-	}
+	readTexts(&r, &p.UnknownRealm)
 	return p, records, r.Err()
 }
 

@@ -56,7 +56,6 @@ type nodeState struct {
 	nextSkipNotice  int64
 	unknownRealm    string // as last reported to the viewer
 
-	recordsRechecks  bool
 	lastRecheckGapAt int64 // the arrival of the last report before which Recheck records may be missing
 	reportedUntil    int64 // the time at which the node made its last report
 }
@@ -173,7 +172,6 @@ func (m *Merger) checkContinuity(now int64, node string, report *Report) {
 		}
 	}
 
-	n.recordsRechecks = report.recordsRechecks
 	n.reportedUntil = report.Now + n.clockOffset
 }
 

@@ -45,7 +45,7 @@ func (m *Merger) describeRecheckedSessions(l *queuedLine) string {
 	// request.
 	count := m.rechecked.countSince(realmUser{l.Realm, l.AuthID}, l.At-int64(reorderDelay))
 	mayLackRecords := slices.ContainsFunc(slices.Collect(maps.Values(m.nodes)), func(n *nodeState) bool {
-		return n.sectionNumbers == nil || !n.recordsRechecks || n.lastRecheckGapAt > l.At ||
+		return n.sectionNumbers == nil || n.lastRecheckGapAt > l.At ||
 			n.reportedUntil < l.At+int64(reorderDelay)
 	})
 

@@ -107,8 +107,6 @@ type ProcedureRow struct {
 	// merged report was truncated.
 	Estimated bool `json:"estimated,omitempty"`
 
-	// Nodes of release 0.3 do not report the following fields.
-
 	// Untimed is the number of ended calls that Latency omits, which are the reads and
 	// cancellations of resumable calls.
 	Untimed uint64 `json:"untimed,omitempty"`

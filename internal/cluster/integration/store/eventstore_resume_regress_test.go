@@ -262,16 +262,16 @@ func TestLinkComesUpTwiceAfterARestart(t *testing.T) {
 	}
 	a := roster(1, "a")
 	b := roster(2, "b")
-	a.LinkUp(second, slot, "b", 100, protocol, false)
-	b.LinkUp(second, slot, "a", 200, protocol, false)
+	a.LinkUp(second, slot, 100, false)
+	b.LinkUp(second, slot, 200, false)
 	for _, m := range b.Messages() {
 		if err := a.Receive(second, slot, m.Bytes, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
 	a.Ended(2*second, slot, false, 0)
-	a.LinkUp(3*second, slot, "b", 101, protocol, false)
-	a.LinkUp(3*second, slot, "b", 101, protocol, true)
+	a.LinkUp(3*second, slot, 101, false)
+	a.LinkUp(3*second, slot, 101, true)
 	if old := a.View().Nodes.All[1]; old.ID != 2 || old.Up || !old.Ended {
 		t.Errorf("the process that has ended: %+v", old)
 	}

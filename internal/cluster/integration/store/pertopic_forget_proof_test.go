@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/testing/simnode/simtest"
 )
 
@@ -97,37 +96,4 @@ func TestNodeIsNotForgottenUntilItsCopiesAreCommitted(t *testing.T) {
 	w.disks["b"].Err = nil
 	w.Advance(forgetAfter)
 	w.expectGreetings(false)
-}
-
-func TestRestartCancelsForgettingWithAPeerOfRelease06(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
-		w := newForgettingWorld(t, true, "a", "b", "c")
-		announceRelease06 := func() {
-			for _, n := range w.live {
-				for _, other := range w.live {
-					e := swim.Event{
-						Kind:     swim.EvMember,
-						Name:     other.Name(),
-						Life:     swim.Life(other.Life()),
-						Alive:    true,
-						LinkAddr: other.Name(),
-						Traits:   "0.0.cdzp",
-					}
-					n.Later(0, func() { n.Cluster().OnMembership(e) })
-				}
-			}
-		}
-		announceRelease06()
-		w.lose()
-		if restarts {
-			w.stop(w.live[0])
-			w.start("b")
-			announceRelease06()
-		}
-		w.Advance(2 * forgetAfter)
-		w.expectGreetings(restarts)
-		if restarts {
-			w.expectReason(w.live[0], "runs release 0.6")
-		}
-	}
 }

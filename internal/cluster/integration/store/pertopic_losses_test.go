@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
-	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 )
@@ -182,24 +181,6 @@ func TestEvictedRoomIsStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.expectWhole()
-}
-
-func TestPeerThatRefusesTheNewRequestsDelaysNothing(t *testing.T) {
-	w := newWorld(t, five, 16<<10, "a", "b", "c", "old")
-	old := w.live[3]
-	old.Cluster().Mesh().RemoveHandler(wire.RequestEvictedTopics)
-	old.Cluster().Mesh().RemoveHandler(wire.RequestHistoryRepairStatus)
-	for _, n := range w.live[:3] {
-		w.announceWithoutZones(n, old)
-	}
-	w.evictRoom()
-	w.stop(w.live[0])
-	for _, n := range []*simtest.Node{w.live[0], old} {
-		w.kill(n)
-		w.declareDead(n)
-		w.Advance(15 * time.Second)
-	}
-	w.expectLostTogether()
 }
 
 func TestEventThatAReplicaEvictsOnArrivalStillGetsTwoCopies(t *testing.T) {

@@ -429,10 +429,8 @@ func TestSlowDisksDelayNoOtherTopic(t *testing.T) {
 func TestNodesWithoutTheOptionNeverCount(t *testing.T) {
 	w := newDiskWorld(t)
 	w.option["b"] = 0
-	w.with("a", "b").startRelease04("c")
-	for _, n := range w.live[:2] {
-		w.announceWithoutZones(n, w.node("c"))
-	}
+	w.option["c"] = 0
+	w.with("a", "b", "c")
 	a := w.live[0]
 	var waiting []publication
 	for i := range 8 {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth/revocation"
-	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 )
@@ -97,51 +96,6 @@ func TestPartitionHeals(t *testing.T) {
 			w.refused(shop, joe, "a", "b", "c")
 			w.refused(shop, ann, "a", "b", "c")
 		})
-	}
-}
-
-func TestOlderNodeDoesNotConfirmOrDelayJoins(t *testing.T) {
-	w := newRevocationWorld(t, "a", "old")
-	unknown := func(_ string, _ []byte, respond func([]byte, bool)) { respond(nil, false) }
-	for kind := wire.RequestKind(80); kind <= 82; kind++ {
-		w.running["old"].Cluster().Mesh().RemoveHandler(kind)
-		w.running["old"].Cluster().Mesh().Handle(kind, unknown)
-	}
-	token := w.token("joe", "1")
-	w.revokeUser("a", shop, "joe", "old")
-	b := w.start("b")
-	w.Advance(time.Second)
-	if !b.Readiness().Ready {
-		t.Errorf("a second after joining beside an older node, b reports %+v, want it ready", b.Readiness())
-	}
-	w.refused(shop, token, "a", "b")
-}
-
-// Release 0.2 stops reading a handover response at an item that is no retained event or testament,
-// and loses the rest.
-func TestHandoverResponseHasNoRevocations(t *testing.T) {
-	w := newRevocationWorld(t, "a", "b", "old")
-	w.hello("b", "realm1", "anonymous").Request(`[16,1,{"retain":true},"t.x",["state"]]`)
-	w.revokeUser("a", shop, "the revoked user")
-	w.Advance(time.Second)
-	w.SetPartitioned(w.running["b"], true)
-	items := 0
-	responses := 0
-	for share := range len(tables.HandoffDigests{}) {
-		w.running["old"].Cluster().Call("a", wire.RequestHandoffState, []byte{byte(share)}, time.Second,
-			func(response []byte, err error) {
-				responses++
-				if err != nil || !tables.ParseHandoffItems(response, func(*tables.HandoffItem) {
-					items++
-				}) || strings.Contains(string(response), "the revoked user") {
-					t.Errorf("share %d: %q", share, response)
-				}
-			})
-	}
-	w.running["old"].Loops[0].Wake()
-	w.Run()
-	if items != 1 || responses != len(tables.HandoffDigests{}) {
-		t.Errorf("%d responses with %d items, want the retained event", responses, items)
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport"
-	"kleeblatt/transport/link"
 )
 
 const (
@@ -46,9 +45,6 @@ func newRevocationWorld(t *testing.T, names ...string) *revocationWorld {
 			if w.onReady != nil {
 				w.onReady(c.Name)
 			}
-		}
-		if c.Name == "old" {
-			c.Link = func(c *link.Config) { c.VersionMax = 2 }
 		}
 	}
 	for _, name := range names {

@@ -147,7 +147,7 @@ func (w *World) SetMember(n, other *Node, alive bool) {
 		n.Cluster().OnMembership(swim.Event{
 			Kind: swim.EvMember, Name: other.Name(), Life: swim.Life(other.Life()), Alive: alive,
 			LinkAddr: other.Name(), Traits: other.Tags().Traits,
-			Zone: other.Tags().Zone,
+			Zone: other.Tags().Zone, Directory: other.Tags().Directory,
 		})
 	})
 }
