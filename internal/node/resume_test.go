@@ -3,102 +3,109 @@ package node
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
-// reader is a resuming client. It subscribes with x_keep and records the events that it has
-// received.
+// reader is a resuming client with one kept subscription.
 type reader struct {
-	t      *testing.T
-	c      *client
-	topic  string
-	id     uint64
-	since  time.Time // of the first subscription
-	heard  time.Time
-	events []uint64
-	had    []uint64 // publication ids of the events
+	t            *testing.T
+	c            *client
+	topic        string
+	subscription uint64
+	events       []uint64 // the numbers in the events that it has received
+
+	position        any
+	sincePosition   []any // the subscription and publication ids of the events that have followed the position
+	earlierSessions []any
+	hasGap          bool
 }
 
+// newReader returns a reader that has got its first position.
 func newReader(t *testing.T, n *Node, topic string) *reader {
-	r := &reader{t: t, topic: topic}
-	r.join(n)
+	r := &reader{t: t, topic: topic, sincePosition: []any{}, earlierSessions: []any{}}
+	r.resumeOn(n)
+	for r.position == nil {
+		r.receive()
+	}
 	return r
 }
 
-func (r *reader) join(n *Node) {
+// receive reads one message, and records it if it is an event or a position.
+func (r *reader) receive() *codec.Message {
 	r.t.Helper()
-	r.c = join(r.t, n)
-	r.c.sendMessage(wamp.Subscribe, r.c.next(),
-		codec.Dict{{Key: "x_keep", Value: true}, {Key: "x_barrier", Value: uint64(2000)}}, r.topic)
-	r.id = r.c.expect(wamp.Subscribed).ID
-	r.heard = time.Now()
-	if r.since.IsZero() {
-		r.since = r.heard
+	m, err := r.c.read()
+	if err != nil {
+		r.t.Fatalf("reading %s after the events %v: %v", r.topic, r.events, err)
 	}
-}
 
-func (r *reader) reads(count int) {
-	r.t.Helper()
-	for range count {
-		m := r.c.expect(wamp.Event)
+	switch {
+	case m.Type == wamp.Error:
+		r.t.Fatalf("the reader of %s got the error %s", r.topic, m.URI)
+	case m.Type == wamp.Event && m.Request == r.subscription:
 		r.events = append(r.events, numberOf(m))
-		r.had = append(r.had, m.ID)
+		r.sincePosition = append(r.sincePosition, []any{r.subscription, m.ID})
+	case m.Type == wamp.Event:
+		args, _ := codec.ReadPayload(ser, m.Payload)
+		r.position = args[0]
+		r.sincePosition = []any{}
+		for _, gap := range args[1].([]any) {
+			r.hasGap = r.hasGap || !isComplete(gap)
+		}
 	}
-	r.heard = time.Now()
+	return m
 }
 
-// resumeOn resumes on node n, and reports whether the replay was complete.
-func (r *reader) resumeOn(n *Node) (complete bool) {
+func isComplete(report any) bool {
+	for _, entry := range report.(codec.Dict) {
+		if entry.Key == "complete" {
+			return entry.Value == true
+		}
+	}
+	return false
+}
+
+// request sends a message with the next request id, and returns the response.
+func (r *reader) request(what wamp.MessageType, rest ...any) *codec.Message {
 	r.t.Helper()
-	was := r.c.id
-	heard := r.heard
-	r.join(n)
-	ago := min(time.Since(heard)+30*time.Second, time.Since(r.since))
-	late, complete := r.c.missed(r.id, ago, was, r.had[max(len(r.had)-16, 0):]...)
-	had := map[uint64]bool{}
-	for _, e := range r.events {
-		had[e] = true
-	}
-	for _, e := range late {
-		if !had[e] {
-			r.events = append(r.events, e)
+	r.c.sendMessage(what, append([]any{r.c.next()}, rest...)...)
+	for {
+		if m := r.receive(); m.Type != wamp.Event {
+			return m
 		}
 	}
-	return complete
 }
 
-// missed requests the recent events of a subscription. It returns their numbers and whether the
-// result is complete.
-func (c *client) missed(id uint64, ago time.Duration, was uint64, had ...uint64) (events []uint64, complete bool) {
-	c.t.Helper()
-	ids := []any{}
-	for _, id := range had {
-		ids = append(ids, id)
+func (r *reader) readUpTo(count uint64) {
+	r.t.Helper()
+	for uint64(len(r.events)) < count {
+		r.receive()
 	}
-	c.sendMessage(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{id},
-		codec.Dict{
-			{Key: "had", Value: ids}, {Key: "ago", Value: uint64(ago / time.Millisecond)}, {Key: "was", Value: was},
-		})
-	m := c.expect(wamp.Result)
-	list, _ := codec.ReadPayload(ser, m.Payload)
-	for _, e := range list {
-		for _, p := range e.(codec.Dict) {
-			if args, ok := p.Value.([]any); ok && p.Key == "args" {
-				events = append(events, args[0].(uint64))
-			}
-		}
+}
+
+// resumeOn opens a new session on node n, and resumes from the last position.
+func (r *reader) resumeOn(n *Node) {
+	r.t.Helper()
+	if r.c != nil {
+		r.earlierSessions = append(r.earlierSessions, r.c.id)
 	}
-	codec.EachDictEntry(ser, m.Dict, func(key string, value []byte) {
-		complete = complete || (key == "complete" && codec.ReadValue(ser, value) == true)
-	})
-	return events, complete
+	r.c = join(r.t, n)
+
+	keep := codec.Dict{{Key: "x_keep", Value: true}, {Key: "x_barrier", Value: uint64(2000)}}
+	r.request(wamp.Subscribe, keep, "kleeblatt.session.on_position")
+	r.subscription = r.request(wamp.Subscribe, keep, r.topic).ID
+	r.request(wamp.Call, codec.Dict{}, "kleeblatt.session.resume",
+		[]any{r.position, r.sincePosition, []any{r.subscription}}, codec.Dict{{Key: "was", Value: r.earlierSessions}})
 }
 
 func (r *reader) hasAll(upTo uint64) {
 	r.t.Helper()
+	r.readUpTo(upTo)
+
+	if r.hasGap {
+		r.t.Errorf("the reader of %s got a gap notice, want none", r.topic)
+	}
 	for i, e := range r.events {
 		if e != uint64(i+1) {
 			r.t.Fatalf("event %d arrived at position %d in %v", e, i+1, r.events)
@@ -131,20 +138,17 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 			}
 			publishRange(1, 5)
 			for i, r := range all {
-				r.reads(3) // two more are in flight when its node stops
+				r.readUpTo(3) // more are in flight when its node stops
 				if how == "drained" {
 					nodes[i].Drain()
 				}
 				nodes[i].Close()
 				from := uint64(6 + 5*i)
 				publishRange(from, from+4)
-				if !r.resumeOn(nodes[3]) {
-					t.Errorf("the replay of %s is incomplete", r.topic)
+				r.resumeOn(nodes[3])
+				for _, resumed := range all[:i+1] {
+					resumed.hasAll(from + 4)
 				}
-				for _, o := range all[:i] {
-					o.reads(5)
-				}
-				r.hasAll(from + 4)
 			}
 		})
 	}
@@ -163,57 +167,42 @@ func TestReplicasAreReplaced(t *testing.T) {
 	for e := uint64(1); e <= 5; e++ {
 		p.publish("news", e)
 	}
-	r.reads(2)
+	r.readUpTo(2)
 	r.c.conn.Close()
 	for i := range k.nodes {
 		k.restart(i, "")
 	}
-	if !r.resumeOn(k.nodes[1]) {
-		t.Error("the replay is incomplete")
-	}
+	r.resumeOn(k.nodes[1])
 	r.hasAll(5)
 }
 
-// A replay is marked incomplete for a subscription without x_keep, and for a period before the
-// buffer began. It excludes the client's own events and requires a subscription. The buffer is
-// dropped after the last subscriber has left.
+// A replay omits the client's own events, and those from before its subscription. The buffer is
+// dropped after the last subscriber has left, and a later resume reports a gap.
 func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--resume-grace", "300ms")
-	c := join(t, nodes[0])
-	id := c.subscribe("plain", wamp.Exact)
-	if events, complete := c.missed(id, time.Second, 1); complete || len(events) > 0 {
-		t.Errorf("a topic that is not kept: %v, complete %v", events, complete)
-	}
-	join(t, nodes[1]).publish("news", 1)
+	keepingNodes := func() int { return nodes[0].Counters().KeptTopics + nodes[1].Counters().KeptTopics }
+	publisher := join(t, nodes[1])
+	publisher.publish("news", 100)
+	staying := newReader(t, nodes[0], "news") // keeps the buffer while the other one is away
 	r := newReader(t, nodes[0], "news")
-	if _, complete := r.c.missed(r.id, 50*time.Second, 1); complete {
-		t.Error("the period before the first subscriber is reported as complete")
+	eventually(t, "both nodes keep the topic", func() bool { return keepingNodes() == 2 }, nodes...)
+
+	r.request(wamp.Publish, codec.Dict{{Key: "acknowledge", Value: true}}, "news", []any{uint64(200)})
+	r.c.conn.Close()
+	publisher.publish("news", 1)
+	r.resumeOn(nodes[1])
+	publisher.publish("news", 2)
+	r.hasAll(2)
+
+	r.c.conn.Close()
+	staying.c.conn.Close()
+	eventually(t, "the replay buffer is dropped", func() bool { return keepingNodes() == 0 }, nodes...)
+	publisher.publish("news", 3)
+	r.resumeOn(nodes[0])
+	for !r.hasGap {
+		r.receive()
 	}
-	r.c.sendMessage(wamp.Publish, r.c.next(), codec.Dict{{Key: "acknowledge", Value: true}}, "news", []any{uint64(7)})
-	r.c.expect(wamp.Published)
-	if events, _ := r.c.missed(r.id, time.Second, r.c.id); len(events) > 0 {
-		t.Errorf("the replay includes the client's own events: %v", events)
-	}
-	if events, _ := r.c.missed(r.id, time.Second, 1); len(events) != 1 {
-		t.Errorf("got %v, want one event", events)
-	}
-	c.sendMessage(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{r.id},
-		codec.Dict{{Key: "ago", Value: uint64(1000)}})
-	if m := c.expect(wamp.Error); string(m.URI) != wamp.ErrNoSuchSubscription {
-		t.Errorf("a session without the subscription got %s", m.URI)
-	}
-	kept := func() (topics int) {
-		for _, n := range nodes {
-			topics += n.Counters().KeptTopics
-		}
-		return topics
-	}
-	if kept() != 2 {
-		t.Errorf("%d nodes keep the topic, want both", kept())
-	}
-	r.c.unsubscribe(r.id)
-	eventually(t, "the replay buffer is dropped", func() bool { return kept() == 0 }, nodes...)
 }
 
 // A draining node notifies its clients while their connections still deliver events.
