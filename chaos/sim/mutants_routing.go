@@ -330,7 +330,7 @@ var routingMutants = []mutant{
 
 	// broker, dealer
 	{
-		"broker/index.go",
+		"internal/route/topics/index.go",
 		"{ return e.Workers != 0 || !e.Nodes.Empty() }",
 		"{ return e.Workers != 0 }",
 		"the interest of other nodes counts only beside our own",
@@ -348,7 +348,7 @@ var routingMutants = []mutant{
 		"the first subscriber that leaves removes all others",
 	},
 	{
-		"dealer/registration.go",
+		"internal/route/procedures/registration.go",
 		"\t\tat = (r.roundRobinCounter.Add(1) - 1 + r.roundRobinOffset) % n\n",
 		"\t\tat = 0\n",
 		"roundrobin does not rotate",
