@@ -1,6 +1,5 @@
-// Kleeblatt-chaos runs the fault tests, simulations, benchmarks and evaluation of kleeblatt, and
-// builds release artifacts. It is a separate binary so that no package under chaos is linked into
-// the product.
+// Kleeblatt-chaos runs the fault tests, simulations, benchmarks and evaluation of kleeblatt. It is
+// a separate binary so that no package under chaos is linked into the product.
 //
 //	arguments ─▶ command ─▶ a package under chaos ─▶ report
 //

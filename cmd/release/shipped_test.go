@@ -1,15 +1,17 @@
-package release
+package main
 
 import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/alarm"
+	"kleeblatt/internal/release"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/testutil"
 )
@@ -72,6 +74,19 @@ func TestUnit(t *testing.T) {
 	if c := configured(t, member, strings.Fields(line)...); c.Name != "node1" || len(c.Join) != 3 ||
 		len(c.ClusterKey) == 0 || len(c.Users) != 1 {
 		t.Errorf("the cluster example was parsed as %+v, want node1 with 3 seeds, a cluster key and one user", c)
+	}
+}
+
+func TestUnitNamesAPageOfThePackagedManual(t *testing.T) {
+	folder := between(t, shipped(t, "deb/nfpm.yaml"), "{src: bin/share/docs, dst: ", ",")
+	page := between(t, shipped(t, "kleeblatt.service"), " file://"+folder+"/", "\n")
+
+	manual, err := release.Manual(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.ContainsFunc(manual, func(f release.File) bool { return f.Name == page }) {
+		t.Errorf("the unit's Documentation= names %s, which is not in the manual", page)
 	}
 }
 

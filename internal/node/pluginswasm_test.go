@@ -87,11 +87,11 @@ users:
   - {authid: bert, role: manager, ticket: t2}
   - {authid: bank, role: backend, ticket: t3}
 plugins:
-  - file: ../router/plugin/examples/schema/schema.wasm
+  - file: plugin/examples/schema/schema.wasm
     uris: [com.shop.order]
     settings:
       com.shop.order: {kwargs: {type: object, required: [item, price], properties: {price: {type: number, minimum: 0}}}}
-  - file: ../router/plugin/examples/rules/rules.wasm
+  - file: plugin/examples/rules/rules.wasm
     uris: [{uri: com.bank., match: prefix}]
     settings:
       rules:

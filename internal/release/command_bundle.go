@@ -1,6 +1,7 @@
-package main
+package release
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -9,11 +10,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"kleeblatt/cmd/release"
 	"kleeblatt/transport/js"
 )
 
-const bundleUsage = `usage: kleeblatt-chaos bundle --with FOLDER --out FOLDER BINARY…
+const bundleUsage = `usage: go run ./cmd/release bundle --with FOLDER --out FOLDER BINARY…
 
 Packs each kleeblatt binary into an archive, together with the files in --with. It first writes the manual (docs/)
 and the licences of all linked modules (LICENSES) into that folder. It also writes wheels and npm packages of each
@@ -21,28 +21,26 @@ binary and of the clients to --out. Run it in the root of the source tree, as ma
 
 `
 
-// runBundleCommand builds the archives of a release.
-func runBundleCommand(args []string, out, stderr io.Writer) error {
-	o := release.Options{Name: "kleeblatt"}
+// BundleCommand builds the archives and packages of a release, and returns the exit status.
+func BundleCommand(args []string, out, stderr io.Writer) int {
+	o := Options{Name: "kleeblatt"}
 	flags := flag.NewFlagSet("bundle", flag.ContinueOnError)
 	extrasDir := flags.String("with", "", "`FOLDER` of the files that go into each archive")
 	outDir := flags.String("out", "", "`FOLDER` to write the archives to")
-	flags.StringVar(&o.Version, "tag", version, "`VERSION` in the names of the archives")
-	if err := parseFlags(flags, args, bundleUsage, out, stderr); err != nil {
-		return err
-	}
-	if *extrasDir == "" || *outDir == "" || flags.NArg() == 0 {
-		return usageError("bundle needs --with, --out and a binary")
-	}
-	var err error
-	o.Time, err = releaseTimestamp()
-	if err != nil {
-		return exitError{exitStatusUsage, err}
-	}
-	return writeBundles(flags.Args(), *extrasDir, *outDir, o, out)
+	flags.StringVar(&o.Version, "tag", defaultVersion, "`VERSION` in the names of the archives")
+
+	return runCommand(flags, args, bundleUsage, out, stderr, func() (err error) {
+		if *extrasDir == "" || *outDir == "" || flags.NArg() == 0 {
+			return usageError{errors.New("bundle needs --with, --out and a binary")}
+		}
+		if o.Time, err = timestamp(); err != nil {
+			return err
+		}
+		return writeBundles(flags.Args(), *extrasDir, *outDir, o, out)
+	})
 }
 
-func writeBundles(files []string, extrasDir, outDir string, o release.Options, out io.Writer) error {
+func writeBundles(files []string, extrasDir, outDir string, o Options, out io.Writer) error {
 	binaries, licences, err := readBinaries(files)
 	if err != nil {
 		return err
@@ -51,7 +49,7 @@ func writeBundles(files []string, extrasDir, outDir string, o release.Options, o
 	if err != nil {
 		return err
 	}
-	clients, err := release.ClientPackages(os.DirFS("."), js.Package(), o)
+	clients, err := ClientPackages(os.DirFS("."), js.Package(), o)
 	if err != nil {
 		return err
 	}
@@ -61,19 +59,19 @@ func writeBundles(files []string, extrasDir, outDir string, o release.Options, o
 		}
 	}
 	for i, b := range binaries {
-		platform, err := release.Platform(b)
+		platform, err := Platform(b)
 		if err != nil {
 			return fmt.Errorf("%s: %w", files[i], err)
 		}
-		name, packed, err := release.Bundle(b, platform, extraFiles, o)
+		name, packed, err := Bundle(b, platform, extraFiles, o)
 		if err != nil {
 			return err
 		}
-		packages, err := release.ServerPackages(b, platform, licences, o)
+		packages, err := ServerPackages(b, platform, licences, o)
 		if err != nil {
 			return err
 		}
-		for _, f := range append(packages, release.File{Name: name, Mode: 0o644, Text: packed}) {
+		for _, f := range append(packages, File{Name: name, Mode: 0o644, Text: packed}) {
 			if err := os.WriteFile(filepath.Join(outDir, f.Name), f.Text, f.Mode); err != nil {
 				return err
 			}
@@ -91,7 +89,7 @@ func readBinaries(files []string) (binaries [][]byte, licences []byte, err error
 		if err != nil {
 			return nil, nil, err
 		}
-		linkedModules, err := release.Modules(b)
+		linkedModules, err := Modules(b)
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", name, err)
 		}
@@ -104,7 +102,7 @@ func readBinaries(files []string) (binaries [][]byte, licences []byte, err error
 		}
 	}
 
-	licences, err = release.Licences(modules)
+	licences, err = Licences(modules)
 	if err != nil {
 		return nil, nil,
 			fmt.Errorf("cannot collect the licences, which needs Go and the source tree as the working directory: %w",
@@ -115,11 +113,11 @@ func readBinaries(files []string) (binaries [][]byte, licences []byte, err error
 
 // writeLicencesAndManual writes the licences and the manual into folder. It returns all files in
 // folder, including those that were there before.
-func writeLicencesAndManual(folder string, licences []byte) (files []release.File, err error) {
+func writeLicencesAndManual(folder string, licences []byte) (files []File, err error) {
 	if err := os.WriteFile(filepath.Join(folder, "LICENSES"), licences, 0o644); err != nil {
 		return nil, err
 	}
-	manual, err := release.Manual(os.DirFS("."))
+	manual, err := Manual(os.DirFS("."))
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +136,7 @@ func writeLicencesAndManual(folder string, licences []byte) (files []release.Fil
 			return err
 		}
 		text, err := fs.ReadFile(tree, name)
-		files = append(files, release.File{Name: name, Mode: 0o644, Text: text})
+		files = append(files, File{Name: name, Mode: 0o644, Text: text})
 		return err
 	})
 	return files, err

@@ -1,24 +1,21 @@
-package main
+package release
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"text/tabwriter"
-	"time"
-
-	"kleeblatt/cmd/release"
 )
 
-const imageUsage = `usage: kleeblatt-chaos image [--binary FILE]… [--out FILE] [--FLAG VALUE]…
+const imageUsage = `usage: go run ./cmd/release image [--binary FILE]… [--out FILE] [--FLAG VALUE]…
 
 Builds an OCI image archive from static Linux binaries of kleeblatt, one per architecture, without a
 container engine. Run it in the source tree, where it finds the licences of the linked modules:
 
-  kleeblatt-chaos image --binary bin/linux-amd64/kleeblatt --binary bin/linux-arm64/kleeblatt --out bin/kleeblatt.oci.tar
+  go run ./cmd/release image --binary bin/linux-amd64/kleeblatt --binary bin/linux-arm64/kleeblatt
   podman load -i bin/kleeblatt.oci.tar       (or docker load, skopeo copy oci-archive:…)
   podman run -p 8080:8080 kleeblatt:VERSION --insecure
 
@@ -27,64 +24,48 @@ The archive is reproducible. Its file times come from SOURCE_DATE_EPOCH if that 
 
 `
 
-// runImageCommand builds a container image from binaries.
-func runImageCommand(args []string, out, stderr io.Writer) error {
+// ImageCommand builds a container image from binaries, and returns the exit status.
+func ImageCommand(args []string, out, stderr io.Writer) int {
 	var binaries []string
-	var o release.Options
+	var o Options
 	var file string
 	flags := flag.NewFlagSet("image", flag.ContinueOnError)
 	flags.Func("binary",
-		"static Linux binary `FILE` of kleeblatt; repeat for each architecture (default the one next to this program)",
+		"static Linux binary `FILE` of kleeblatt; repeat for each architecture (default bin/kleeblatt)",
 		func(v string) error {
 			binaries = append(binaries, v)
 			return nil
 		})
 	flags.StringVar(&file, "out", "bin/kleeblatt.oci.tar", "`FILE` to write")
 	flags.StringVar(&o.Name, "name", "kleeblatt", "`NAME` of the image")
-	flags.StringVar(&o.Version, "tag", version, "`TAG` of the image")
-	if err := parseFlags(flags, args, imageUsage, out, stderr); err != nil {
-		return err
-	}
-	if flags.NArg() > 0 {
-		return usageError("image accepts no positional arguments")
-	}
-	var err error
-	o.Time, err = releaseTimestamp()
-	if err != nil {
-		return exitError{exitStatusUsage, err}
-	}
-	if len(binaries) == 0 {
-		binaries = []string{pathBesideExecutable("kleeblatt")}
-	}
-	return writeImage(binaries, file, o, out)
+	flags.StringVar(&o.Version, "tag", defaultVersion, "`TAG` of the image")
+
+	return runCommand(flags, args, imageUsage, out, stderr, func() (err error) {
+		if flags.NArg() > 0 {
+			return usageError{errors.New("image accepts no positional arguments")}
+		}
+		if o.Time, err = timestamp(); err != nil {
+			return err
+		}
+		if len(binaries) == 0 {
+			binaries = []string{"bin/kleeblatt"}
+		}
+		return writeImage(binaries, file, o, out)
+	})
 }
 
-// releaseTimestamp returns the timestamp for all files of a release: SOURCE_DATE_EPOCH if it is
-// set, and otherwise the Unix epoch.
-func releaseTimestamp() (time.Time, error) {
-	s := os.Getenv("SOURCE_DATE_EPOCH")
-	if s == "" {
-		return time.Unix(0, 0), nil
-	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil {
-		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH must be a number of seconds: %q", s)
-	}
-	return time.Unix(n, 0), nil
-}
-
-func writeImage(binaries []string, file string, o release.Options, out io.Writer) error {
+func writeImage(binaries []string, file string, o Options, out io.Writer) error {
 	contents, licences, err := readBinaries(binaries)
 	if err != nil {
 		return err
 	}
 
 	var b bytes.Buffer
-	sizes, err := release.WriteWithLicences(&b, contents, licences, o)
+	sizes, err := WriteWithLicences(&b, contents, licences, o)
 	if err != nil {
 		return err
 	}
-	if _, err := release.Read(bytes.NewReader(b.Bytes())); err != nil {
+	if _, err := Read(bytes.NewReader(b.Bytes())); err != nil {
 		return fmt.Errorf("the archive cannot be read back: %w", err)
 	}
 	archiveBytes := b.Len()

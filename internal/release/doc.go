@@ -1,9 +1,5 @@
 // Package release builds the files that users install. docs/start/installation.md describes them.
-// This directory also holds the static files of a release: the systemd unit, the Debian package's
-// configuration and scripts, the Kubernetes manifest, the Prometheus alert rules and the Grafana
-// dashboard.
-//
-// This package is not a public API, so its names can change in any release.
+// cmd/release runs [ImageCommand] and [BundleCommand], and holds the static files of a release.
 //
 // [Bundle] packs a binary and its accompanying files into an archive. [Manual] collects the manual,
 // and [Licences] the licences of all linked modules. [ClientPackages] packs the clients, and
@@ -22,6 +18,6 @@
 // The image contains no CA certificates, because the binary has built-in root certificates. The
 // command-line tools also accept --ca FILE.
 //
-// The package has no state. Every function depends only on its arguments, except that Licences runs
-// go to locate modules.
+// The package has no state. Only the commands read and write files, and Licences runs go to locate
+// modules.
 package release

@@ -62,7 +62,7 @@ func TestEveryServerPackageDeclaresTheLicence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	debian, err := os.ReadFile("deb/nfpm.yaml")
+	debian, err := os.ReadFile("../../cmd/release/deb/nfpm.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

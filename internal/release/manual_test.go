@@ -83,9 +83,4 @@ func TestShippedManual(t *testing.T) {
 			}
 		}
 	}
-	folder := between(t, shipped(t, "deb/nfpm.yaml"), "{src: bin/share/docs, dst: ", ",")
-	page := between(t, shipped(t, "kleeblatt.service"), " file://"+folder+"/", "\n")
-	if manual[page] == "" {
-		t.Errorf("the unit's Documentation= names %s, which is not in the manual", page)
-	}
 }

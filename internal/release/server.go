@@ -39,7 +39,8 @@ var serverPlatforms = map[string]struct{ wheelTags, npmOS, npmCPU string }{
 func ServerPackages(binary []byte, platform string, licences []byte, o Options) ([]File, error) {
 	names, ok := serverPlatforms[platform]
 	if !ok {
-		return nil, fmt.Errorf("no wheel or npm package for %s: add the platform to cmd/release/server.go", platform)
+		return nil,
+			fmt.Errorf("no wheel or npm package for %s: add the platform to internal/release/server.go", platform)
 	}
 	program := o.Name
 	if names.npmOS == "win32" {

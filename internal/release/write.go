@@ -174,7 +174,7 @@ func (a *archive) addImage(
 		Created: a.modTime, platform: on,
 		Config:  containerConfig(o, healthCheckFor(binary)),
 		RootFS:  rootFS{"layers", []string{digestOf(unpacked)}},
-		History: []layerHistory{{a.modTime, "kleeblatt-chaos image"}},
+		History: []layerHistory{{a.modTime, "make image"}},
 	})
 	if err != nil {
 		return descriptor{}, Size{}, err

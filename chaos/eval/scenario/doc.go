@@ -32,5 +32,5 @@
 //
 // Imports: internal/testing/systems, chaos/faults/netlab (network partitions), chaos/lab/raw,
 // chaos/bench/nats, internal/client and internal/client/bench with their codecs,
-// cmd/release (image sizes).
+// internal/release (image sizes).
 package scenario

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"kleeblatt/cmd/release"
+	"kleeblatt/internal/release"
 )
 
 // sizes measures the binary and its container image. If the slim build is in

@@ -39,7 +39,7 @@ var BuildCounting = sync.OnceValues(func() (string, error) {
 	const packages = "kleeblatt/cmd/kleeblatt,kleeblatt/broker/...,kleeblatt/dealer,kleeblatt/internal/worker," +
 		"kleeblatt/internal/session/...,kleeblatt/internal/route/...,kleeblatt/internal/auth/revocation," +
 		"kleeblatt/internal/cluster/...,kleeblatt/internal/store/...,kleeblatt/internal/node," +
-		"kleeblatt/internal/ops/...,kleeblatt/internal/base/reserve"
+		"kleeblatt/internal/node/plugin,kleeblatt/internal/ops/...,kleeblatt/internal/base/reserve"
 	return compile("kleeblatt-counting", "kleeblatt", "-covermode=count", "-coverpkg="+packages, "-ldflags=-s -w")
 })
 

@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"cmd", ".ci", "docs/examples"},
 	{"chaos"},
 	{"internal/testing"},
-	{"gossip/node", "transport/client", "cmd/release"},
+	{"gossip/node", "transport/client", "internal/release"},
 	{"internal/node"},
 	{"internal/ops", "internal/web"},
 	{"internal/cluster", "internal/client"},
@@ -43,7 +43,7 @@ func partOf(folder string) (part string, layer int) {
 // thirdParties lists the packages that may import each third-party module. Unlisted modules are
 // forbidden.
 var thirdParties = map[string][]string{
-	"github.com/distribution/reference": {"cmd/release"}, // completes the name of an image as Docker does
+	"github.com/distribution/reference": {"internal/release"}, // completes the name of an image as Docker does
 
 	"github.com/hashicorp/serf":       {"gossip/swim"},
 	"github.com/hashicorp/memberlist": {"gossip/swim"},

@@ -19,6 +19,7 @@ func TestVersion(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		"cmd/kleeblatt-chaos/main.go":                `var version = "` + version + `"`,
+		"internal/release/command.go":                `const defaultVersion = "` + version + `"`,
 		"cmd/release/kubernetes.yaml":                "image: kleeblatt:" + version + "\n",
 		"cmd/release/kubernetes-durable.yaml":        "image: kleeblatt:" + version + "\n",
 		"transport/python/src/kleeblatt/__init__.py": `__version__ = "` + version + `"`,

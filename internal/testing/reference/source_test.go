@@ -19,7 +19,8 @@ const root = "../../.."
 
 // notProduct are folders with tools and test support, which the reference does not describe.
 var notProduct = []string{
-	"bin", "chaos", "cmd/kleeblatt-chaos", "cmd/release", "internal/client/bench", "internal/testing/lint",
+	"bin", "chaos", "cmd/kleeblatt-chaos", "cmd/release", "internal/release", "internal/client/bench",
+	"internal/testing/lint",
 	"internal/node/nodetest", "internal/testing/routertest",
 }
 

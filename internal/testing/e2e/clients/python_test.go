@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	packaging "kleeblatt/cmd/release"
 	"kleeblatt/internal/node"
+	packaging "kleeblatt/internal/release"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"

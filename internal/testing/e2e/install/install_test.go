@@ -97,7 +97,7 @@ func TestInstallation(t *testing.T) {
 	})
 	t.Run("without Go", func(t *testing.T) { testPackagesWithoutGo(t, work+"/release") })
 	t.Run("manual", func(t *testing.T) {
-		// cmd/release tests the links. Here the package and the archive have to contain the same,
+		// internal/release tests the links. Here the package and the archive must contain the same,
 		// complete folder.
 		e2e.Shell(t, work, "diff -r -x copyright deb/usr/share/doc/kleeblatt kleeblatt-"+node.Version+"-linux-*/docs\n"+
 			"cd deb/usr/share/doc/kleeblatt\nls README.md start/installation.md files/cmd/release/kleeblatt.service")
