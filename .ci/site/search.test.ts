@@ -1,4 +1,4 @@
-// Searches the site that has just been built. Run it with "make site-check".
+// Searches the site that has just been built. Run it with ".ci/site/run check".
 import assert from "node:assert/strict";
 import {readFileSync} from "node:fs";
 import {test} from "node:test";

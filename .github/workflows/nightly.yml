@@ -34,7 +34,13 @@ jobs:
           - name: fuzzing
             command: make fuzz FUZZTIME=1m
           - name: govulncheck
-            command: make vuln-check
+            command: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
+          - name: hours of membership
+            command: KLEEBLATT_LONG=1 go test -timeout 30m ./gossip/swim
+          - name: fleet
+            command: make router bin/venv/installed && bin/venv/bin/python chaos/faults/fleet/run.py --seed $(date +%s)
+          - name: Crossbar import
+            command: make router && .ci/crossbar --seed $(date +%s)
     steps:
       - uses: actions/checkout@v5
         with:
@@ -56,11 +62,31 @@ jobs:
           name: client-transcripts
           path: /tmp/kleeblatt-clients*
 
-  applications:
-    name: Buildbot and ocs
+  debian:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-latest
-    timeout-minutes: 45
-    # The tests create network namespaces.
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: Buildbot and ocs
+            command: make processes SUITES=applications
+          - name: partitions
+            command: bin/kleeblatt-chaos partition --faults 50 --seed $(date +%s)
+          - name: recovery
+            command: >-
+              PYTHONPATH=$PWD/transport/python/src .ci/with-clients bin/kleeblatt-chaos continue
+              --clients 32 --topics 16 --rate 300 --kills 0 --faults 50 --crowd 10000 --seed $(date +%s)
+          - name: board on PostgreSQL
+            command: .ci/board postgres
+          - name: backend guides
+            command: apt-get install -qy php-cli php-curl ruby-rack ruby-webrick ruby-jwt && .ci/backend-guides
+          - name: platforms
+            command: |
+              apt-get install -qy firefox-esr webkit2gtk-driver xvfb xauth qemu-user
+              .ci/with-clients .ci/platforms
+    # The tests use Debian's packages, and create network namespaces.
     container:
       image: buildpack-deps:bookworm
       options: --privileged --init
@@ -73,5 +99,9 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: apt-get update -q && apt-get install -qy --no-install-recommends iproute2 nftables nginx python3-venv
-      - run: make processes SUITES=applications
+      - if: matrix.name == 'platforms'
+        uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: .ci/install && make build
+      - run: ${{ matrix.command }}

@@ -89,7 +89,7 @@ func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer
 		status, err := netlab.Enter(ctx, out, stderr)
 		if err != nil {
 			return fmt.Errorf(
-				"%w; with --faults 0 (make continue-test FAULTS=0 KILLS=20) restarts and kills run without namespaces",
+				"%w; with --faults 0, restarts and kills run without namespaces",
 				err)
 		}
 		return exitError{status: status}

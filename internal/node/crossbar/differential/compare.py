@@ -1,4 +1,4 @@
-"""Compares a running Crossbar with a node that runs the imported configuration. See "make crossbar-test".
+"""Compares a running Crossbar with a node that runs the imported configuration. .ci/crossbar runs it.
 
 The test fails if kleeblatt allows something that Crossbar refuses, if it refuses something without a note of the
 importer about it, or if it allows less than 95 % of what Crossbar allows. A login counts as refused if the client has

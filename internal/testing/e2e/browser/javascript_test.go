@@ -220,7 +220,7 @@ func TestOutboxWithoutWritesInBrowser(t *testing.T) {
 }
 
 // TestOutboxOpensThroughFrameInBrowser imitates WebKit after the end of its network process, when
-// only a new frame can open a database. make platforms tests WebKit itself.
+// only a new frame can open a database. .ci/platforms tests WebKit itself.
 func TestOutboxOpensThroughFrameInBrowser(t *testing.T) {
 	t.Parallel()
 	page := openModulePage(t)

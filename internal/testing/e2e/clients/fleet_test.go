@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// TestClientsFleet is a short run of "make fleet-test".
+// TestClientsFleet is a short run of the fleet test in chaos/faults/fleet.
 func TestClientsFleet(t *testing.T) {
 	t.Parallel()
 	out, err := runFleet(t, "--devices=10", "--seconds=20")

@@ -69,7 +69,7 @@ wait`
 // installed again from its lock file.
 func TestPackageManagers(t *testing.T) {
 	if os.Getenv("KLEEBLATT_INSTALLERS") == "" {
-		t.Skip("run make platforms PLATFORMS=installers, which sets KLEEBLATT_INSTALLERS")
+		t.Skip("run .ci/platforms installers, which sets KLEEBLATT_INSTALLERS")
 	}
 	n := e2e.StartCluster(t, 1).Nodes[0]
 	_, client, err := (&e2e.Node{Admin: n.Client}).Get("/kleeblatt.tgz")

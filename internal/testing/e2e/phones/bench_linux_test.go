@@ -31,11 +31,11 @@ type benchCase struct {
 	usesWebSocket    bool
 }
 
-// TestCostOfStreams is the benchmark of make sse-bench. It reports medians, and asserts only that
+// TestCostOfStreams runs only with the flag -rounds. It reports medians, and asserts only that
 // all events arrive.
 func TestCostOfStreams(t *testing.T) {
 	if *benchRounds == 0 {
-		t.Skip("run make sse-bench")
+		t.Skip("this is a benchmark: set -rounds")
 	}
 	cases := []benchCase{
 		{name: "plain"},

@@ -63,7 +63,7 @@ type site struct {
 
 func need(t *testing.T, program string) {
 	if pgserver.Find(program) == "" && os.Getenv("CI") == "" {
-		t.Skip(program, " is not installed: run make ci-tools")
+		t.Skip(program, " is not installed: run .ci/install")
 	}
 }
 

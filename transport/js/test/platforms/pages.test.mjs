@@ -1,4 +1,4 @@
-// The life cycle of a page, in the browser that KLEEBLATT_BROWSER names. make platforms runs these tests.
+// The life cycle of a page, in the browser that KLEEBLATT_BROWSER names. .ci/platforms runs these tests.
 import assert from "node:assert/strict";
 import {once} from "node:events";
 import {globSync, readFileSync} from "node:fs";

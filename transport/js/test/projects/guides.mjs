@@ -54,7 +54,7 @@ export function editFile({directory}, path, old, replacement) {
  * @param {Project} project @param {string} name
  */
 export async function createDatabase(project, name) {
-  assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run make backend-guides-test");
+  assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run .ci/backend-guides");
   await project.run("createdb", name);
   const url = `postgresql:///${name}`;
 

@@ -11,7 +11,7 @@ import {signedRequest} from "../webhooks.mjs";
 import {codeBlocks, responds, setUpScript, startNodes} from "./guides.mjs";
 import {createProject, onlyLoopback} from "./helpers.mjs";
 
-assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run make backend-guides-test");
+assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run .ci/backend-guides");
 
 const guide = "nextjs.md";
 const bob = "bob@example.com";
