@@ -1,5 +1,6 @@
 // How kleeblatt.js holds back the subscriptions that would exceed the node's rate, against the scripted cluster.
 import assert from "node:assert/strict";
+import {mock} from "node:test";
 import {heard, open, test, until, upTo} from "./harness.mjs";
 
 const burst = 100;
@@ -53,9 +54,13 @@ await test("waiting subscriptions are sent in order, except for canceled ones", 
   const {session} = await open(c);
   const controller = new AbortController();
 
+  // The clock stands still, so that the allowance is used up however slow the machine is.
+  const now = performance.now();
+  const clock = mock.method(performance, "now", () => now);
   const first = subscribeRows(session, upTo(150));
   const canceled = Promise.allSettled(subscribeRows(session, [1000, 1001], {signal: controller.signal}));
   controller.abort();
+  clock.mock.restore();
 
   // Each further subscription arrives while earlier ones wait.
   const later = [];
