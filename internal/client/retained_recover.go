@@ -68,11 +68,6 @@ func (sub *Subscription) updateStaleness(requestedRetained bool) {
 	// A move or a resume loses no event, but it can lose a correction or a cleared event.
 	isMove := sub.session != nil && sub.session.isReplaced
 	sub.isStale = sub.retainedFilter != nil && !requestedRetained
-	if sub.isStale && !isMove {
-		// Until its probe, the retained events are for other handlers, and can overtake its replay.
-		// In a move, those that the old session has requested can still arrive.
-		sub.retainedFilter.stopExpectingRetainedEvents()
-	}
 
 	// On a slow line, the probe of a pattern may never end, so it is not repeated.
 	sub.needsProbe = isMove || (sub.isKept && (sub.match == wamp.Exact || !wasInterrupted))
@@ -145,6 +140,9 @@ func (s *session) recoverRetained(sub *Subscription) {
 			})
 			return true
 		}
+		if err == nil {
+			s.endEarlierRetained(id)
+		}
 
 		c.mu.Lock()
 		defer c.unlockAndRunDeferred()
@@ -174,7 +172,7 @@ func (s *session) onRetainedRecovered(sub *Subscription, id uint64) {
 		}
 
 		o.isStale = false
-		s.setRetainedRecipient(o, nil)
+		o.retainedFilter.expectRetained(s)
 		switch {
 		case o.needsProbe:
 			o.needsProbe = false
