@@ -133,20 +133,22 @@ func TestLoneDrainAcceptsCallsAgainWhenPeerJoins(t *testing.T) {
 	<-stopped
 }
 
+// runBesideCrashedPeer returns a node that drains like a node of a cluster, although its clients
+// have no other node.
+func runBesideCrashedPeer(t *testing.T, args ...string) *Node {
+	t.Helper()
+	nodes := runCluster(t, 2, args...)
+	nodes[1].Close()
+	return nodes[0]
+}
+
 func TestDrainFailsHealthCheck(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *Node{
 		"with drain_delay": func(t *testing.T) *Node {
 			return run(t, embedderSettings{}, "--drain-delay", "1ms")
 		},
-		"with drain_closes_first": func(t *testing.T) *Node {
-			return run(t, embedderSettings{}, "--drain-closes-first")
-		},
-		"with a crashed peer": func(t *testing.T) *Node {
-			nodes := runCluster(t, 2)
-			nodes[1].Close()
-			return nodes[0]
-		},
+		"with a crashed peer": func(t *testing.T) *Node { return runBesideCrashedPeer(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -173,8 +173,7 @@ func TestDrainTimeoutEndsStuckCalls(t *testing.T) {
 // until load balancers have had time to notice. The calls of those clients complete.
 func TestDrainDelay(t *testing.T) {
 	t.Parallel()
-	n := run(t, embedderSettings{},
-		"--name", "n1", "--drain-closes-first", "--drain-delay", "3s", "--drain-timeout", patience.String())
+	n := runBesideCrashedPeer(t, "--drain-delay", "3s", "--drain-timeout", patience.String())
 	settle(t, n)
 	callee := join(t, n)
 	callee.register("t.slow", nil)

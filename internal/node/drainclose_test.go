@@ -111,7 +111,7 @@ func TestDrainClose(t *testing.T) {
 // A single node serves the clients that get no GOODBYE until its other clients have left.
 func TestSingleNodeClosesLast(t *testing.T) {
 	t.Parallel()
-	n := run(t, embedderSettings{}, "--drain-closes-first", "--workers", "1", "--drain-timeout", patience.String())
+	n := runBesideCrashedPeer(t, "--workers", "1", "--drain-timeout", patience.String())
 	settle(t, n)
 	last := dial(t, n)
 	last.sendMessage(wamp.Hello, "realm1", rolesWith("call_canceling", ""))

@@ -27,15 +27,14 @@ func reload(t *testing.T, n *Node, file, text string) error {
 }
 
 const before = `
-reload_keeps_grants: yes
 realms: {realm1: {}, "tenant.*": {}}
 users: [{authid: joe, role: worker, ticket: t1}, {authid: ann, role: worker, ticket: t2}, {authid: old, role: worker, ticket: t1}]
 roles:
   worker: [{uri: a., match: prefix, allow: [publish, subscribe]}]
 `
 
-// A reload changes users and roles while sessions stay open. With reload_keeps_grants, they keep
-// their subscriptions.
+// A reload changes users and roles while sessions stay open. They keep the subscriptions that are
+// still allowed.
 func TestRightsChangeWhileTheNodeRuns(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, before)
@@ -61,8 +60,8 @@ func TestRightsChangeWhileTheNodeRuns(t *testing.T) {
 	}
 
 	if err := reload(t, n, file,
-		strings.NewReplacer("authid: old", "authid: zoe", "a., match: prefix, allow: [publish, subscribe]",
-			"b., match: prefix, allow: [publish]").Replace(before)); err != nil {
+		strings.NewReplacer("authid: old", "authid: zoe", "allow: [publish, subscribe]",
+			"allow: [subscribe]}, {uri: b., match: prefix, allow: [publish]").Replace(before)); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "joe may publish b.one", func() bool { return publish("b.one") == nil }, n)

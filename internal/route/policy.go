@@ -92,9 +92,6 @@ type Principals struct {
 	AnonymousByListener map[string]string // the role of anonymous clients by listener name, in place of Anonymous
 	Vouched             []string          // the roles that authenticators may assign
 	Bearers             []string          // the roles that JSON Web Tokens may assign
-	// KeepGrants lets sessions keep the subscriptions, registrations and testaments that the rules
-	// no longer allow.
-	KeepGrants bool
 }
 
 // Policy is the reloadable configuration of all realms. It is immutable.
@@ -213,10 +210,6 @@ func (p *Policy) AllowsOn(listener, realm, authID, role string, source AuthSourc
 	}
 	return role == p.principals.Anonymous || role == p.principals.AnonymousByListener[listener]
 }
-
-// KeepsGrants reports whether sessions keep the subscriptions, registrations and testaments that
-// the reloaded rules no longer allow.
-func (p *Policy) KeepsGrants() bool { return p.principals != nil && p.principals.KeepGrants }
 
 // mayJoin reports whether the user may join the realm. A user's list of realms may contain the
 // realm's name or the pattern of the realm's template.

@@ -566,7 +566,7 @@ func (r *grantRechecks) applyOutcome(item *recheckItem, outcome recheckOutcome) 
 			}
 		}
 	case recheckDeniedByRules:
-		// After a renewal, the rules are left to the reload, which obeys reload_keeps_grants.
+		// After a renewal, the reload that has changed the rules revokes the grant.
 		if p.request != nil || r.quarantine.awaitsDecision(s.slot, item.permission) {
 			r.revoke(s.slot, item.grant, item.holdings, outcome)
 		}

@@ -145,7 +145,7 @@ func (w *Worker) applyReloadToOpenSession(slot uint32) {
 	w.announceNewLimits(slot, previousRole)
 
 	a.registrations = w.registrationsOf(slot)
-	if s.role.Restricted() && !p.KeepsGrants() {
+	if s.role.Restricted() {
 		a.subscriptions = w.subscriptionsOf(slot)
 	}
 	if len(a.registrations)+len(a.subscriptions) > 0 {
@@ -241,8 +241,7 @@ func (w *Worker) recheckRegistration(q *waitingRequest, id uint64) {
 		return
 	}
 
-	if s.wampRoles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 &&
-		(q.isDenied || q.tokenRenewal != nil || !w.config.Realms.Policy().KeepsGrants()) {
+	if s.wampRoles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 {
 		w.endRevokedSession(q.slot, "this session may no longer register "+wamp.Quoted(x.uri)+
 			", and its client does not support registration_revocation")
 		return

@@ -222,7 +222,7 @@ func (st *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Acti
 	s := &st.sessions.sessions[q.slot]
 	role := s.role.Role
 	sameClaims := q.claims == st.credentials.claimsOf(q.slot)
-	if !role.Restricted() || (sameClaims && (role == q.role || st.realms.Policy().KeepsGrants())) {
+	if !role.Restricted() || (sameClaims && role == q.role) {
 		return true
 	}
 

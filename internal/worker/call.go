@@ -311,7 +311,7 @@ func (w *Worker) pickCallee(r *procedures.Registration, f *wire.Frame) *procedur
 		return r.Pick(random, nil)
 	}
 
-	if policyAllowsSkipping(r.Invoke) && !w.config.NeverSkipCallees {
+	if policyAllowsSkipping(r.Invoke) {
 		if c := w.peers.pickPunctualCallee(r, random, f.Tried); c != nil {
 			return c
 		}

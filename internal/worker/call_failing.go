@@ -152,7 +152,7 @@ func policyAllowsSkipping(invoke wamp.Invoke) bool {
 func pickCalleeByPolicy(w *Worker, c *dealer.Call, r *procedures.Registration, f *wire.Frame) *procedures.Callee {
 	// A quarantined session cannot call other nodes, so a skip could make its call fail.
 	maySkip := r != nil && policyAllowsSkipping(r.Invoke) && len(r.Called()) > 1 && !c.NoMoreSkips &&
-		!w.config.NeverSkipCallees && !w.authorization.quarantine.coversSession(uint32(c.Caller))
+		!w.authorization.quarantine.coversSession(uint32(c.Caller))
 
 	f.Flags &^= wire.FlagSkippable
 	if c.Skips == 0 {

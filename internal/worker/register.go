@@ -374,7 +374,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 			discloseCaller: p.op.DiscloseCaller,
 			forwardTimeout: p.op.ForwardTimeout,
 			respondsLate:   q.respondsLate,
-			isSkippable:    policyAllowsSkipping(p.op.Invoke) && !w.config.NeverSkipCallees,
+			isSkippable:    policyAllowsSkipping(p.op.Invoke),
 		})
 		w.authorization.grants.setOrigin(q.slot, holding{heldRegistration, in.ID}, q.origin)
 		w.resourceUsage.tableMemory.add(q.slot, p.reservedTableBytes)

@@ -62,8 +62,6 @@ type WorkerConfig struct {
 	// NumbersInvocationsFromOne starts the invocation ids at 1 in all realms. Tests with scripted
 	// callees set it.
 	NumbersInvocationsFromOne bool
-	// NeverSkipCallees makes calls ignore whether a callee is failing.
-	NeverSkipCallees bool
 	Compress         route.Compression // the compression of roles that specify none; 0 means off
 	// StepLimit, unless 0, replaces the bounds on the sessions, subscriptions and positions that
 	// one step handles. The simulator sets it.

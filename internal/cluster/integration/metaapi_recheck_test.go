@@ -327,23 +327,6 @@ func TestRenewalRechecksThroughTheCacheWithoutPausingTheSession(t *testing.T) {
 	w.received(bob, subscriptionRevoked, `["board.2"]`)
 }
 
-func TestOnlyRecheckIgnoresReloadKeepsGrants(t *testing.T) {
-	t.Parallel()
-	w := newBoardWorld(t, "a")
-	subscribe := auth.ActionsOf(auth.Subscribe)
-	w.reload(nil, auth.Rule{URI: "news.", Match: wamp.Prefix, Allow: subscribe})
-	bob := w.member(0, "bob", "news.silent", "news.denied", "board.1")
-	w.isAllowed["bob news.silent"] = false
-	keepGrants := &route.Principals{Anonymous: auth.RoleAnonymous, Bearers: []string{"user"}, KeepGrants: true}
-	w.reload(keepGrants, auth.Rule{URI: "news.denied", Deny: subscribe})
-	w.renew(bob, "bob")
-	w.publish("news.silent", "news.denied")
-	w.received(bob, tokenRenewed, `["news.silent"]`, `["news.denied"]`)
-	w.recheck("bob")
-	w.publish("news.silent", "news.denied", "board.1")
-	w.received(bob, subscriptionRevoked, subscriptionRevoked, `["board.1"]`)
-}
-
 func TestEndingSessionsDiscardsDecisionsOnAllNodes(t *testing.T) {
 	call := func(procedure string, args func(session uint64) string) func(*boardWorld, uint64) {
 		return func(w *boardWorld, session uint64) {

@@ -308,15 +308,14 @@ func TestLatePeerConfirmsAClear(t *testing.T) {
 func TestLatePeerIsAvoidedBySharedCalls(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		invoke, failingCallee string
+		invoke string
 		isAvoided             bool
 	}{
-		{"roundrobin", config.SkipFailingCallee, true},
-		{"random", config.SkipFailingCallee, true},
-		{"roundrobin", config.CallFailingCallee, false},
-		{"first", config.SkipFailingCallee, false},
+		{"roundrobin", true},
+		{"random", true},
+		{"first", false},
 	} {
-		w := newLateWorld(t, config.PausePublishers, func(cfg *config.Config) { cfg.FailingCallee = c.failingCallee })
+		w := newLateWorld(t, config.PausePublishers)
 		healthy := w.Join(1, "realm1")
 		for _, callee := range []*simtest.Tenant{w.Join(2, "realm1"), healthy} {
 			callee.Must("[65,", `[64,1,{"invoke":%q},"price"]`, c.invoke)

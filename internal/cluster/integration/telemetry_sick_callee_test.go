@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
@@ -25,12 +24,11 @@ type sickService struct {
 	requests, timeouts    int
 }
 
-func newSickService(t *testing.T, failingCallee [2]string) *sickService {
+func newSickService(t *testing.T, invoke string) *sickService {
 	w := &simtest.TenantWorld{World: simtest.NewWorld(t, 2)}
 	w.Clients = map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{}
 	w.Configure = func(c *simnode.Config) {
 		c.Realms = []string{"realm1"}
-		c.Config = func(c *config.Config) { c.FailingCallee = failingCallee[c.Name[0]-'a'] }
 	}
 	w.StartCluster(2, "a", "b")
 	w.Advance(time.Second)
@@ -40,7 +38,7 @@ func newSickService(t *testing.T, failingCallee [2]string) *sickService {
 	s.healthy = w.Join(0, "realm1")
 	s.sick = w.Join(1, "realm1")
 	for _, callee := range []*simtest.Tenant{s.healthy, s.sick} {
-		callee.Must("[65,", `[64,1,{"invoke":"roundrobin","concurrency":100,"x_late_response":true},"p"]`)
+		callee.Must("[65,", `[64,1,{"invoke":%q,"concurrency":100,"x_late_response":true},"p"]`, invoke)
 	}
 	return s
 }
@@ -96,7 +94,7 @@ const timedOut = `{"x_timeout":true}`
 
 func TestSkippedCalleeIsReportedUntilItRecovers(t *testing.T) {
 	t.Parallel()
-	s := newSickService(t, [2]string{"skip", "skip"})
+	s := newSickService(t, "roundrobin")
 	s.run(15, timedOut, s.healthy)
 	if text := s.alarmText(1, "callee_skipped"); text != "" {
 		t.Errorf("an alarm after 15 s: %s", text)
@@ -128,27 +126,16 @@ func TestSkippedCalleeIsReportedUntilItRecovers(t *testing.T) {
 	}
 }
 
-func TestSettingTurnsSkippingOff(t *testing.T) {
-	t.Parallel()
-	for _, policies := range [][2]string{{"call", "skip"}, {"skip", "call"}} {
-		s := newSickService(t, policies)
-		s.run(25, timedOut, s.healthy)
-		if s.timeouts != 50 || s.alarmText(1, "callee_skipped") != "" {
-			t.Errorf("%v: %d of 100 calls timed out, with the alarms %v", policies, s.timeouts, s.alarms[1].Alarms())
-		}
-	}
-}
-
 func TestCallersTimeoutsCountAsFailures(t *testing.T) {
 	t.Parallel()
 	for options, want := range map[string]uint64{
-		timedOut:                           50,
-		`{"mode":"skip","x_timeout":true}`: 50,
-		`{"mode":"kill","x_timeout":true}`: 50,
+		timedOut:                           100,
+		`{"mode":"skip","x_timeout":true}`: 100,
+		`{"mode":"kill","x_timeout":true}`: 100,
 		`{}`:                               0,
 		`{"x_timeout":"true"}`:             0,
 	} {
-		s := newSickService(t, [2]string{"call", "call"})
+		s := newSickService(t, "last") // this policy never skips the sick callee
 		s.run(25, options, s.healthy)
 
 		c := s.sample(0).Counters()

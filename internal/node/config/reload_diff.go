@@ -12,7 +12,7 @@ import (
 // those that only describe where the configuration came from.
 var reloadableFields = []string{
 	"Realms", "RealmsSaid", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles",
-	"ReloadKeepsGrants", "Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA",
+	"Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA",
 	"ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey",
 	"AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile",
 	"IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "postgres", "adminTokens",
@@ -92,7 +92,6 @@ func (c *Config) ChangedByReload(other *Config) (keys []string) {
 		"link_cert":           c.LinkTLS != nil && other.LinkTLS != nil && !sameTLS(c.LinkTLS, other.LinkTLS),
 		httpProceduresKey:     !reflect.DeepEqual(c.httpProcedures, other.httpProcedures),
 		postgresKey:           c.postgres != other.postgres,
-		"reload_keeps_grants": c.ReloadKeepsGrants != other.ReloadKeepsGrants,
 		clusterKeyForm(c, other): c.ClusterKey != nil && other.ClusterKey != nil &&
 			(!bytes.Equal(c.ClusterKey, other.ClusterKey) ||
 				!slices.EqualFunc(c.AcceptedKeys, other.AcceptedKeys, bytes.Equal)),
