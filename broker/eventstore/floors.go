@@ -145,9 +145,9 @@ func (fl *Floors) check(to Subscriber, f *wire.Frame) (isHidden, mayBeLost bool)
 	}
 
 	// A held copy is hidden if the result had its original, or only later events.
-	k := wire.OriginalKey(f)
+	k := f.OriginalKey()
 	i, found := x.searchReturned(k)
-	if found || (wire.IsHeldCopy(f) && i < len(x.returned) && x.returned[i].Stream == k.Stream) {
+	if found || (f.IsHeldCopy() && i < len(x.returned) && x.returned[i].Stream == k.Stream) {
 		return true, false
 	}
 
@@ -172,7 +172,7 @@ func (r *SessionReader) SkipsHiddenEvent(f *wire.Frame, id uint64) bool {
 func (r *SessionReader) skipIfHidden(f *wire.Frame, id uint64) bool {
 	isHidden, mayBeLost := r.store.floors.check(r.subscriber(id), f)
 	current := &r.store.currentDelivery
-	if !isHidden && current.replayCursor != nil && !wire.IsHeldCopy(f) {
+	if !isHidden && current.replayCursor != nil && !f.IsHeldCopy() {
 		isHidden, mayBeLost = r.store.floors.checkSource(r.subscriber(id), f)
 	}
 

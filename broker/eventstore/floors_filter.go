@@ -71,7 +71,7 @@ func (fl *Floors) isAboveAllFloors(subscription uint64, f *wire.Frame) bool {
 		return false
 	}
 	k := f.Key()
-	if k.Stream == 0 || wire.IsHeldCopy(f) {
+	if k.Stream == 0 || f.IsHeldCopy() {
 		return false
 	}
 

@@ -8,7 +8,7 @@ import (
 
 // BufferedNumber returns the number of the first publication with this id that s has buffered since
 // a time, or 0. It is for the simulator.
-func BufferedNumber(s *Store, id uint64, since int64) (number uint64) {
+func (s *Store) BufferedNumber(id uint64, since int64) (number uint64) {
 	for _, r := range slices.Backward(s.ownLog.records) {
 		if r.timeNanos < since {
 			break
@@ -23,7 +23,7 @@ func BufferedNumber(s *Store, id uint64, since int64) (number uint64) {
 
 // HasCopy reports whether s, as a replica, has received a source's publications up to a number. It
 // is for the simulator.
-func HasCopy(s *Store, source wire.Source, number uint64) bool {
+func (s *Store) HasCopy(source wire.Source, number uint64) bool {
 	l := s.replicaLogOf(source)
 	return l != nil && l.latestNumber >= number
 }

@@ -19,10 +19,10 @@ var ErrDamagedKeptList = errors.New("the list of kept topics is damaged")
 
 // KeptTopics returns the immutable subscriptions of the roster's last view, or nil if there are
 // none. The pointer changes only when they do.
-func KeptTopics(r *Roster) *Topics { return r.keptSubscriptions.lastTopicsSnapshot }
+func (r *Roster) KeptTopics() *Topics { return r.keptSubscriptions.lastTopicsSnapshot }
 
 // EncodeKeptList encodes a result of KeptTopics. Any goroutine may call it.
-func EncodeKeptList(t *Topics) []byte {
+func (t *Topics) EncodeKeptList() []byte {
 	var e messageEncoder
 	if t != nil {
 		for x := range t.byKey.All {
@@ -55,7 +55,7 @@ func DecodeKeptList(list []byte) (subscriptions []Subscription, err error) {
 }
 
 // KeepListed keeps s as if its last subscriber had just left.
-func KeepListed(r *Roster, now int64, s Subscription) {
+func (r *Roster) KeepListed(now int64, s Subscription) {
 	r.now = now
 	x := r.keptSubscriptionOf(s, "", true)
 	r.setSubscribers(x, x.subscribers.nodes, x.subscribers.workers)

@@ -16,14 +16,14 @@ var listedSubscriptions = []Subscription{
 func rosterWithListed(subscriptions []Subscription) *Roster {
 	r := newBareRoster(1)
 	for _, s := range subscriptions {
-		KeepListed(r, second, s)
+		r.KeepListed(second, s)
 	}
 	r.View()
 	return r
 }
 
 func TestKeptListDetectsDamage(t *testing.T) {
-	list := EncodeKeptList(KeptTopics(rosterWithListed(listedSubscriptions)))
+	list := rosterWithListed(listedSubscriptions).KeptTopics().EncodeKeptList()
 
 	decoded, err := DecodeKeptList(list)
 	for _, s := range listedSubscriptions {
@@ -46,7 +46,7 @@ func TestKeptListDetectsDamage(t *testing.T) {
 
 // FuzzKeptList checks that every list that is accepted can be loaded, and expires.
 func FuzzKeptList(f *testing.F) {
-	list := EncodeKeptList(KeptTopics(rosterWithListed(listedSubscriptions)))
+	list := rosterWithListed(listedSubscriptions).KeptTopics().EncodeKeptList()
 	f.Add(list[:len(list)-crc32.Size])
 
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -33,4 +33,4 @@ func (r *SessionReader) ReportMissedEvents(now int64) {
 }
 
 // OwnNodeID returns the id under which the roster's node issues positions.
-func OwnNodeID(r *Roster) uint64 { return r.nodeRecords[0].ID }
+func (r *Roster) OwnNodeID() uint64 { return r.nodeRecords[0].ID }

@@ -69,8 +69,8 @@ func (b *LiveEventBuffer) Add(
 	}
 	b.arrivedUpTo[f.Source()] = max(b.arrivedUpTo[f.Source()], f.Number)
 
-	if wire.IsHeldCopy(f) {
-		b.released.Add(wire.ReleaseOf(f))
+	if f.IsHeldCopy() {
+		b.released.Add(f.ImpliedRelease())
 		return
 	}
 
@@ -82,7 +82,7 @@ func (b *LiveEventBuffer) Add(
 
 	b.records = append(b.records, wire.HistoryRecord{At: at, ID: f.ID, Key: key, Frame: wamp.UnsafeString(frame)})
 	b.arrivals = append(b.arrivals, liveArrival{publishAttempt{key, f.Source(), f.Number}, pending})
-	b.bytes += wire.LimitedBytes(&b.records[len(b.records)-1])
+	b.bytes += b.records[len(b.records)-1].LimitedBytes()
 
 	for len(b.records) > 2*limits.Events+spareLiveEvents || b.bytes/liveBytesFactor > limits.Bytes {
 		b.dropOldest()
@@ -138,7 +138,7 @@ func ContainsAll(keys []wire.PublicationKey, lists ...[]wire.HistoryRecord) bool
 }
 
 func (b *LiveEventBuffer) dropOldest() {
-	b.bytes -= wire.LimitedBytes(&b.records[0])
+	b.bytes -= b.records[0].LimitedBytes()
 	b.rememberDropped(b.arrivals[0])
 	b.records[0] = wire.HistoryRecord{}
 	b.records = b.records[1:]

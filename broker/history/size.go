@@ -63,8 +63,8 @@ func AppendRecordFrame(dst []byte, f *wire.Frame) []byte {
 	f.Flags &^= wire.FlagDated | wire.FlagVersioned
 	f.Once.After = nil
 	f.Once.Older = 0
-	if wire.IsHeldCopy(f) {
-		dst = wire.AppendFrame(dst, new(wire.ReleaseFrame(f)))
+	if f.IsHeldCopy() {
+		dst = wire.AppendFrame(dst, new(f.ReleaseFrame()))
 	} else {
 		dst = wire.AppendFrame(dst, f)
 	}
@@ -85,8 +85,8 @@ func CheckRecordSize(f *wire.Frame, frameBytes int, limits route.TopicLimits) Ov
 // MaxRecordBytes returns the largest size that AppendRecordFrame can produce for a publication that
 // has no sequence number yet. It may overwrite the capacity of scratch.
 func MaxRecordBytes(f *wire.Frame, scratch []byte) int {
-	if wire.IsHeldCopy(f) {
-		f = new(wire.ReleaseFrame(f))
+	if f.IsHeldCopy() {
+		f = new(f.ReleaseFrame())
 	}
 
 	largest := *f

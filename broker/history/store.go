@@ -140,7 +140,7 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*topics.Entry) bool {
 		if l == nil {
 			continue
 		}
-		if wire.IsHeldCopy(f) {
+		if f.IsHeldCopy() {
 			s.release(l, f)
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/node"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
@@ -133,16 +132,16 @@ func (a *boardApp) configure(p *process, c *simnode.Config) {
 	}
 
 	if !a.usesCallee {
-		route.SetHTTPProcedures(&realm, []*route.HTTPProcedure{
+		realm.HTTPProcedures = []*route.HTTPProcedure{
 			{HTTPProcedureKey: route.HTTPProcedureKey{Realm: boardRealm, Procedure: authorizerProcedure}},
-		})
+		}
 	}
 	c.ExtraRealms = append(c.ExtraRealms, realm)
 
 	onReady := c.Ready
 	c.Ready = func() {
 		onReady()
-		node.SetHTTPBackend(p.simNode.Core, func(call *route.HTTPCall, done func()) { a.serveHTTP(p, call, done) })
+		p.simNode.Core.SetHTTPBackend(func(call *route.HTTPCall, done func()) { a.serveHTTP(p, call, done) })
 		if !a.isStopped {
 			a.connectService(p.site)
 		}

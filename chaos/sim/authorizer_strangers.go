@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/strangers"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -77,7 +76,7 @@ func (r *boardRelay) poll() {
 			return
 		}
 
-		mayPublish := r.continueTerm(cluster.StrangerGuard(p.simNode.Cluster()))
+		mayPublish := r.continueTerm(p.simNode.Cluster().StrangerGuard())
 		if mayPublish {
 			r.recordWork(r.holderID)
 			service.request(wamp.Publish, nil, `{},%q,[%[1]q,%d,%d]`, r.app.randomBoard(), r.app.world.now, term)

@@ -9,7 +9,6 @@ import (
 	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/store/durable"
-	"kleeblatt/internal/worker"
 )
 
 // This file checks that an event has its promised copies when the publisher receives PUBLISHED.
@@ -74,12 +73,12 @@ func (c copySet) sufficesInMemory(origin *site, sentAt int64) bool {
 func (c *clientConn) checkReplayCopies(publicationID uint64, sentAt int64) {
 	w := c.world
 	store := c.nodeEnd.loop.eventStore()
-	number := eventstore.BufferedNumber(store, publicationID, sentAt-c.process.clockOrigin())
+	number := store.BufferedNumber(publicationID, sentAt-c.process.clockOrigin())
 	if number == 0 {
 		return
 	}
 
-	isReplica := func(l *loop) bool { return eventstore.HasCopy(l.eventStore(), store.Source(), number) }
+	isReplica := func(l *loop) bool { return l.eventStore().HasCopy(store.Source(), number) }
 	copies := w.sitesWith(func(s *site) bool {
 		return s == c.site || s.hasExitedSince(sentAt) ||
 			(s.process != nil && slices.ContainsFunc(s.process.loops, isReplica))
@@ -93,7 +92,7 @@ func (c *clientConn) checkReplayCopies(publicationID uint64, sentAt int64) {
 }
 
 func (l *loop) eventStore() *eventstore.Store {
-	return worker.EventStoreOf(l.process.simNode.Worker(l.index))
+	return l.process.simNode.Worker(l.index).EventStore()
 }
 
 // checkHistoryCopies checks the copies of an event whose attempt has just been acknowledged.

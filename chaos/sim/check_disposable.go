@@ -8,7 +8,6 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/safety"
-	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/testing/simnode"
@@ -91,15 +90,15 @@ func (a *platformApp) configure(p *process, c *simnode.Config) {
 		auth.RoleAnonymous: {Rules: historyRulesWith(wamp.ProcedureRecheckUser, wamp.ProcedureRevokeUser)},
 		"user":             {Authorizer: &route.Authorizer{Procedure: authorizerProcedure, Lifetime: decisionLifetime}},
 	}
-	route.SetHTTPProcedures(&realm, []*route.HTTPProcedure{
+	realm.HTTPProcedures = []*route.HTTPProcedure{
 		{HTTPProcedureKey: route.HTTPProcedureKey{Realm: platformRealm, Procedure: authorizerProcedure}},
-	})
+	}
 	c.ExtraRealms = append(c.ExtraRealms, realm)
 
 	onReady := c.Ready
 	c.Ready = func() {
 		onReady()
-		node.SetHTTPBackend(p.simNode.Core, func(call *route.HTTPCall, done func()) { a.authorize(p, call, done) })
+		p.simNode.Core.SetHTTPBackend(func(call *route.HTTPCall, done func()) { a.authorize(p, call, done) })
 	}
 }
 
@@ -288,7 +287,7 @@ func (a *platformApp) problemOf(x *instance) string {
 	}
 
 	var verdict *safety.Verdict
-	n.Later(0, func() { cluster.CheckStop(n.Cluster(), safety.Options{}, func(v safety.Verdict) { verdict = &v }) })
+	n.Later(0, func() { n.Cluster().CheckStop(safety.Options{}, func(v safety.Verdict) { verdict = &v }) })
 	hasVerdict := w.waitFor(waitTimeout, func() bool { return verdict != nil })
 	if !hasVerdict || !verdict.IsSafe() {
 		return fmt.Sprint("wait reports ", verdict)

@@ -80,7 +80,7 @@ func (d *cachedDisk) changesThatFit(changes []durable.Record) []durable.Record {
 		switch {
 		case r.Value == "":
 			deletions = append(deletions, r)
-		case durable.IsUrgent(r):
+		case r.IsUrgent():
 			urgent = append(urgent, r)
 		default:
 			others = append(others, r)

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/cluster"
-	"kleeblatt/internal/node"
 	"kleeblatt/internal/testing/simnode"
 )
 
@@ -46,7 +44,7 @@ func (p *process) drain(timeout time.Duration) {
 	delay := pickRandom(w.random, []time.Duration{0, 0, min(timeout/8, time.Second)})
 	w.logf("%v leaves within %v, after a delay of %v", p, timeout, delay)
 	expiresAt := w.now + int64(timeout)
-	p.system.run(func() { node.DrainCore(p.simNode.Core, timeout, delay) }, func() {
+	p.system.run(func() { p.simNode.Core.Drain(timeout, delay) }, func() {
 		if p.exitsWithBacklog && w.now >= expiresAt { // the replicas may never learn that their copies are final
 			p.shutdownIncident.faultSeverity = max(p.shutdownIncident.faultSeverity, crashWithClosedSockets)
 		}
@@ -71,7 +69,7 @@ func (p *process) reload(change func(*simnode.Config), done func()) {
 		if err != nil {
 			panic(err)
 		}
-		node.ReloadCore(p.simNode.Core, configs, templates, nil)
+		p.simNode.Core.Reload(configs, templates, nil)
 
 		p.isReloading = false
 		p.reloadedAt = p.site.world.now
@@ -174,7 +172,7 @@ func (s *virtualSystem) RunAndWait(loop int, f func()) {
 
 	p.simNode.Later(loop, func() {
 		f()
-		if !p.isExiting && cluster.IsSealed(p.simNode.Cluster()) {
+		if !p.isExiting && p.simNode.Cluster().IsSealed() {
 			p.isExiting = true
 			p.recordBacklogAtExit()
 			if p.onExiting != nil {

@@ -379,7 +379,7 @@ func (s *durableScenario) replaceDisks() {
 			w.logf("the disk of %s is damaged", h.name)
 			w.counters.DamagedDisks++
 			damagedFraction := w.random.Float64()
-			h.disk.SimulateDamage(func(durable.StoredRecord) bool { return w.withProbability(damagedFraction) })
+			h.disk.SimulateDamage(func(durable.Record) bool { return w.withProbability(damagedFraction) })
 			clear(h.disk.requiredWrites)
 		default:
 			w.logf("%s gets an empty disk", h.name)

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/broker/eventstore"
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/wamp"
 )
 
@@ -109,7 +107,7 @@ func (s *loneSite) startWithList() bool {
 
 	s.start()
 	if run.list.encoded != nil {
-		if err := cluster.LoadKeptList(s.process.simNode.Cluster(), run.list.encoded); err != nil {
+		if err := s.process.simNode.Cluster().LoadKeptList(run.list.encoded); err != nil {
 			w.reportViolation("%v cannot load its list: %v", s.process, err)
 		}
 	}
@@ -146,7 +144,7 @@ func (s *loneSite) stop(crashes bool) {
 	}
 
 	// A page is on the list if it has subscribed in this run, or was on the list of this run.
-	list := savedKeptList{encoded: eventstore.EncodeKeptList(cluster.KeptTopicsToSave(p.simNode.Cluster()))}
+	list := savedKeptList{encoded: p.simNode.Cluster().KeptTopicsToSave().EncodeKeptList()}
 	for _, page := range s.pages {
 		if page.resumedAt[last] != 0 || page.isListedIn(last) {
 			list.pages = append(list.pages, page)

@@ -76,8 +76,8 @@ var valueMutants = []mutant{
 	},
 	{
 		"internal/worker/retained_cleared.go",
-		"goneValues{version: route.ExpiredVersion(",
-		"goneValues{version: ^route.ExpiredVersion(",
+		"goneValues{version: c.worker.config.Realms.ExpiredVersion(",
+		"goneValues{version: ^c.worker.config.Realms.ExpiredVersion(",
 		"followers: a node that is behind clears a value",
 	},
 	{
@@ -88,8 +88,8 @@ var valueMutants = []mutant{
 	},
 	{
 		"internal/worker/retained_queue.go",
-		"r.maxStartVersion = route.HybridClockOf(s.worker.config.Realms).Latest()",
-		"r.maxStartVersion |= route.HybridClockOf(s.worker.config.Realms).Latest()",
+		"r.maxStartVersion = s.worker.config.Realms.HybridClock().Latest()",
+		"r.maxStartVersion |= s.worker.config.Realms.HybridClock().Latest()",
 		"values: a later page hides what was published after SUBSCRIBED",
 	},
 	{

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/wamp"
 )
@@ -68,7 +67,7 @@ func (r *storageRun) pollWait(o safety.Options, done func(*waitResult)) {
 	}
 
 	p.simNode.Later(0, func() {
-		cluster.CheckStop(p.simNode.Cluster(), o, func(v safety.Verdict) {
+		p.simNode.Cluster().CheckStop(o, func(v safety.Verdict) {
 			w.logf("wait on %s, with %+v, succeeds: %v %v", h.name, o, v.IsSafe(), v)
 			result.Verdict = v
 			result.processes = slices.DeleteFunc(result.processes, isOutOfReach)

@@ -15,8 +15,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"kleeblatt/internal/node/config"
 )
 
 const (
@@ -86,7 +84,7 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 	statusPage := fmt.Sprintf("http://127.0.0.1:%d/", *adminPort+1)
 	if cfg.AdminTokenFile != "" {
 		statusPage += " with the token in " + cfg.AdminTokenFile
-	} else if config.HasAdminTokens(&cfg) {
+	} else if cfg.HasAdminTokens() {
 		statusPage += " with the token in the setting admin_token"
 	} else if token, file, err := createAdminToken(); err != nil {
 		statusPage += fmt.Sprintf(" needs admin_token or admin_token_file, because the demo cannot store a token: %v",

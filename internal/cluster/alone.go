@@ -7,7 +7,7 @@ import (
 
 // HasPeers reports whether the cluster has another node, even an unreachable one. Nodes that have
 // shut down gracefully or were forgotten do not count.
-func HasPeers(c *Cluster) bool {
+func (c *Cluster) HasPeers() bool {
 	return len(c.MissingNodes()) > 0 || peer.AnyMatches(c, func(p peer.Info) bool {
 		return p.State != gossip.Buried && (p.Alive || p.Routed() || p.CutOff)
 	})

@@ -4,16 +4,16 @@ import "kleeblatt/broker/eventstore"
 
 // KeptTopicsToSave returns the kept subscriptions that the node's next run has to know. It returns
 // nil if there are none, or if that run can learn them from a peer.
-func KeptTopicsToSave(c *Cluster) *eventstore.Topics {
-	if HasPeers(c) {
+func (c *Cluster) KeptTopicsToSave() *eventstore.Topics {
+	if c.HasPeers() {
 		return nil
 	}
-	return eventstore.KeptTopics(c.roster)
+	return c.roster.KeptTopics()
 }
 
 // LoadKeptList keeps the subscriptions in a result of eventstore.EncodeKeptList. It must be called
 // before the loop's first iteration.
-func LoadKeptList(c *Cluster, list []byte) error {
+func (c *Cluster) LoadKeptList(list []byte) error {
 	subscriptions, err := eventstore.DecodeKeptList(list)
 	if err != nil {
 		return err
@@ -29,7 +29,7 @@ func LoadKeptList(c *Cluster, list []byte) error {
 		}
 
 		if c.realms.Find([]byte(s.Realm)) != nil {
-			eventstore.KeepListed(c.roster, c.Now(), s)
+			c.roster.KeepListed(c.Now(), s)
 		}
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/cluster/tables"
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/transport/link"
 )
@@ -114,7 +113,7 @@ func (c *expiryClock) isFarFromMedian(offset int64) bool {
 func (cc *clusterClock) tick(now, wall int64) {
 	cc.observeWallClock(now, wall)
 	lead, _ := cc.stampLead()
-	route.HistoryClockOf(cc.realms).SetWall(now, toMillis(now)+cc.clusterOffset()+lead)
+	cc.realms.HistoryClock().SetWall(now, toMillis(now)+cc.clusterOffset()+lead)
 
 	wasOutvoted := cc.isOutvoted
 	cc.isOutvoted = cc.isFarFromMedian(wall - toMillis(now))

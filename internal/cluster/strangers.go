@@ -1,24 +1,20 @@
 package cluster
 
 import (
-	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/cluster/strangers"
 	"kleeblatt/internal/worker"
 )
 
 // StrangerGuard returns the state that protects the node's sessions from other relays of their
 // database.
-func StrangerGuard(c *Cluster) *strangers.Guard { return c.strangers }
-
-// AwaitsFirstLinks reports whether the node knows of a live member to which it has never routed.
-func AwaitsFirstLinks(c *Cluster) bool { return c.awaitsFirstLinks() }
+func (c *Cluster) StrangerGuard() *strangers.Guard { return c.strangers }
 
 // strangerHost adapts a Cluster to strangers.Host.
 type strangerHost struct{ *Cluster }
 
 func (h strangerHost) Nonce() uint64 { return h.incarnation.Nonce }
 
-func (h strangerHost) PositionIssuer() uint64 { return eventstore.OwnNodeID(h.roster) }
+func (h strangerHost) PositionIssuer() uint64 { return h.roster.OwnNodeID() }
 
 func (h strangerHost) Quarantine(name string) { h.Member(name).link.NotifyForgotten() }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"kleeblatt/internal/base/errno"
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
@@ -55,7 +54,7 @@ func (n *Node) startAdmin() error {
 	if a.RequireToken {
 		a.TLS = n.clientTLSConfig()
 	}
-	if config.HasAdminTokens(c) {
+	if c.HasAdminTokens() {
 		a.LoadTokens = func() ([]admin.Token, error) { return readAdminTokens(c) }
 	}
 
@@ -73,7 +72,7 @@ func (n *Node) startAdmin() error {
 }
 
 func readAdminTokens(c *config.Config) (tokens []admin.Token, err error) {
-	all, err := config.AdminTokensOf(c)
+	all, err := c.AdminTokens()
 	for _, t := range all {
 		tokens = append(tokens, admin.Token(t))
 	}
@@ -120,7 +119,7 @@ func (o adminOperator) ForgetNode(node string) error {
 
 func (o adminOperator) CheckStop(options safety.Options) (safety.Verdict, error) {
 	v, err := queryClusterLoop(o.node, func(done func(safety.Verdict, error)) {
-		cluster.CheckStop(o.node.cluster, options, func(v safety.Verdict) { done(v, nil) })
+		o.node.cluster.CheckStop(options, func(v safety.Verdict) { done(v, nil) })
 	})
 	if err == nil && v.IsSafe() && !o.node.isReady() { // the client ports open after the cluster loop is ready
 		err = errNotReady
@@ -131,7 +130,7 @@ func (o adminOperator) CheckStop(options safety.Options) (safety.Verdict, error)
 func (o adminOperator) ListObstacles() []safety.Finding {
 	// The query fails only during the node's exit.
 	obstacles, _ := queryClusterLoop(o.node, func(done func([]safety.Finding, error)) {
-		cluster.ListObstacles(o.node.cluster, func(obstacles []safety.Finding) { done(obstacles, nil) })
+		o.node.cluster.ListObstacles(func(obstacles []safety.Finding) { done(obstacles, nil) })
 	})
 	return obstacles
 }

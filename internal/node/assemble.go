@@ -125,22 +125,21 @@ func (c Core) SetLeaving() { c.node.setLeaving() }
 // Failed returns a channel that receives the error if the node fails.
 func (c Core) Failed() <-chan error { return c.node.fatalError }
 
-// SetSystem sets the System that DrainCore and ReloadCore need. These are functions, because the
-// methods of Core are released API.
-func SetSystem(c Core, s System) { c.node.system = s }
+// SetSystem sets the System that Drain and Reload need.
+func (c Core) SetSystem(s System) { c.node.system = s }
 
-// DrainCore runs Node.Drain with the given drain_timeout and drain_delay.
-func DrainCore(c Core, timeout, delay time.Duration) { c.node.drain(timeout, delay) }
+// Drain runs Node.Drain with the given drain_timeout and drain_delay.
+func (c Core) Drain(timeout, delay time.Duration) { c.node.drain(timeout, delay) }
 
-// ReloadCore runs the steps of Node.Reload that apply to a Core, which has no listeners, plugins or
+// Reload runs the steps of Node.Reload that apply to a Core, which has no listeners, plugins or
 // key files.
-func ReloadCore(c Core, configs []route.RealmConfig, templates []route.RealmTemplate, principals *route.Principals) {
+func (c Core) Reload(configs []route.RealmConfig, templates []route.RealmTemplate, principals *route.Principals) {
 	c.node.replaceRealms(configs, templates, principals)
 	c.node.finishReload()
 }
 
 // SetHTTPBackend sets the function that serves the calls to URLs. It must set each call's Response
 // and then call done, also if the worker has canceled the call.
-func SetHTTPBackend(c Core, start func(call *route.HTTPCall, done func())) {
+func (c Core) SetHTTPBackend(start func(call *route.HTTPCall, done func())) {
 	c.node.env.startHTTPCall = start
 }

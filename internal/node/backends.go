@@ -26,7 +26,7 @@ func (b *httpBackends) configure(
 	var entries []backend.Entry
 	addTo := func(realm *route.RealmConfig) {
 		var procedures []*route.HTTPProcedure
-		for _, x := range config.HTTPProceduresOf(cfg, realm.Name) {
+		for _, x := range cfg.HTTPProceduresOf(realm.Name) {
 			entry := backendEntryOf(cfg, &x)
 			if queueBytes > 0 {
 				entry.QueueBytes = max(queueBytes, cfg.Limits.MessageBytes)
@@ -38,7 +38,7 @@ func (b *httpBackends) configure(
 				Describe:         func() string { return b.client.Describe(entry.Key) },
 			})
 		}
-		route.SetHTTPProcedures(realm, procedures)
+		realm.HTTPProcedures = procedures
 	}
 
 	for i := range realms {
@@ -61,7 +61,7 @@ func backendEntryOf(cfg *config.Config, x *config.HTTPProcedure) backend.Entry {
 		Concurrency:      x.Concurrency,
 		QueueLength:      x.QueueLength,
 		MaxResponseBytes: x.MaxResponseBytes,
-		ServesAuthorizer: config.ServesAuthorizer(cfg, x),
+		ServesAuthorizer: cfg.ServesAuthorizer(x),
 		IsPaced:          x.IsPaced,
 	}
 
@@ -76,7 +76,7 @@ func backendEntryOf(cfg *config.Config, x *config.HTTPProcedure) backend.Entry {
 
 // execEffect executes an FxStartHTTPCall or FxCancelHTTPCall of the executor's worker.
 func (b *httpBackends) execEffect(h *executor, e *worker.Effect) {
-	call := worker.HTTPCallOf(h.worker, e)
+	call := h.worker.HTTPCallOf(e)
 	if e.Kind == worker.FxCancelHTTPCall {
 		b.client.Cancel(call)
 		return

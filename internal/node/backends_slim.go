@@ -22,7 +22,7 @@ func (*httpBackends) execEffect(*executor, *worker.Effect) {}
 func (*httpBackends) failures() map[string]string { return nil }
 
 func checkBackendSupport(c *config.Config) error {
-	if config.HasHTTPProcedures(c) {
+	if c.HasHTTPProcedures() {
 		return errors.New("the slim build cannot call HTTP backends: remove http_procedures, or use the full build")
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/cluster"
 )
 
 // MaxClusterRest limits a rest. Some periodic checks of the cluster loop, such as that of the wall
@@ -57,13 +56,13 @@ func (e *executor) turnCluster(now int64) (next int64, again bool) {
 
 // CheckClusterRest returns an error if the cluster loop rests although it has work, or a timer that
 // is due before the deadline of its latest turn. The simulator calls it after each iteration.
-func CheckClusterRest(c Core, now int64) error {
+func (c Core) CheckClusterRest(now int64) error {
 	e := c.node.clusterExecutor
 	if !e.isResting(now) {
 		return nil
 	}
 
-	next, again := cluster.NextDeadline(e.cluster, now)
+	next, again := e.cluster.NextDeadline(now)
 	if again {
 		return fmt.Errorf("the cluster loop rests for %v although it has work", time.Duration(e.rest.endsAt-now))
 	}

@@ -19,7 +19,7 @@ func (e *executor) Owner(c transport.ConnID) reserve.Owner { return e.worker.Own
 
 // MinReadRate implements transport.ReadRates.
 func (e *executor) MinReadRate(c transport.ConnID) int {
-	return worker.MinReadRate(e.worker, worker.Conn(c))
+	return e.worker.MinReadRate(worker.Conn(c))
 }
 
 // MessageLimit implements transport.Inflation.
@@ -34,7 +34,7 @@ func (e *executor) Inflated(c transport.ConnID, steps int) {
 
 // ReceivedBeforeReset implements transport.UnreadInput.
 func (e *executor) ReceivedBeforeReset(c transport.ConnID, messages [][]byte, isComplete bool) {
-	dropped := worker.QueueUnreadMessages(e.worker, worker.Conn(c), messages)
+	dropped := e.worker.QueueUnreadMessages(worker.Conn(c), messages)
 	if dropped > 0 || !isComplete {
 		e.node.clientLog.LogUnreadMessages(dropped, e.clientOf(c))
 	}

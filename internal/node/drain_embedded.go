@@ -33,6 +33,6 @@ func (n *Node) swimLeaveLimit() time.Duration {
 // onlyOwnClientsRemain reports whether no client is left that can follow a drain announcement. The
 // embedding program's own clients subscribe to it, but cannot reach another node.
 func (n *Node) onlyOwnClientsRemain() bool {
-	hasNoMovableSession := func(w *worker.Worker) bool { return !worker.HasMovableSession(w) }
+	hasNoMovableSession := func(w *worker.Worker) bool { return !w.HasMovableSession() }
 	return n.hasOwnClients.Load() && n.holdsForAllWorkers(hasNoMovableSession)
 }

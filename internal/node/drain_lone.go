@@ -3,7 +3,6 @@ package node
 import (
 	"time"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/worker"
 )
 
@@ -24,7 +23,7 @@ const (
 
 // isAlone reports whether the node has no peers, not even unreachable ones or silent seeds.
 func (n *Node) isAlone() (isAlone bool) {
-	n.clusterExecutor.runAndWait(func() { isAlone = !cluster.HasPeers(n.cluster) })
+	n.clusterExecutor.runAndWait(func() { isAlone = !n.cluster.HasPeers() })
 	return isAlone && (n.swim == nil || n.swim.ExpectedPeers() == 0)
 }
 
@@ -39,7 +38,7 @@ func (n *Node) serveUntilCallsEnd(delay time.Duration, callsDeadline time.Time) 
 	isAlone = true
 	stageHasEnded := func() bool {
 		isAlone = isAlone && n.isAlone()
-		return !isAlone || n.holdsForAllWorkers(worker.HasFinishedLoneStage)
+		return !isAlone || n.holdsForAllWorkers((*worker.Worker).HasFinishedLoneStage)
 	}
 
 	n.enterLoneStage(worker.LoneDrainServing)
@@ -72,7 +71,7 @@ func (n *Node) deliverLastEvents(callsDeadline time.Time) {
 
 	n.stopBridge()
 	n.enterLoneStage(worker.LoneDrainNoInput)
-	waitBriefly(func() bool { return n.holdsForAllWorkers(worker.HasFinishedLoneStage) })
+	waitBriefly(func() bool { return n.holdsForAllWorkers((*worker.Worker).HasFinishedLoneStage) })
 	for range mailboxRounds {
 		for _, h := range n.executors {
 			h.runAndWait(func() {})

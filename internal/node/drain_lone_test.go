@@ -64,7 +64,7 @@ func invokeOnEachWorker(t *testing.T, n *Node, callee *client, procedure string)
 // in flight that no earlier stage waits for.
 func awaitNextLoneStage(t *testing.T, n *Node) {
 	t.Helper()
-	awaitsCalls := func(w *worker.Worker) bool { return !worker.HasFinishedLoneStage(w) }
+	awaitsCalls := func(w *worker.Worker) bool { return !w.HasFinishedLoneStage() }
 	eventually(t, "each worker waits for its calls", func() bool { return n.holdsForAllWorkers(awaitsCalls) })
 }
 

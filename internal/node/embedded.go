@@ -9,7 +9,6 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/auth/revocation"
-	"kleeblatt/internal/route"
 	"kleeblatt/transport"
 )
 
@@ -54,8 +53,8 @@ type inProcessLogin struct {
 }
 
 // DialAs is like Node.Dial, for a client that has the given identity.
-func DialAs(n *Node, id Identity) (net.Conn, error) {
-	login, err := id.toLogin(route.RevocationsOf(n.realms))
+func (n *Node) DialAs(id Identity) (net.Conn, error) {
+	login, err := id.toLogin(n.realms.Revocations())
 	if err != nil {
 		return nil, err
 	}
@@ -67,9 +66,9 @@ func DialAs(n *Node, id Identity) (net.Conn, error) {
 
 // Mount returns the node's endpoint for the embedding program's HTTP server. An error of identify
 // means that the user is not logged in, unless it is temporary.
-func Mount(n *Node, identify func(*http.Request) (Identity, error), isTemporary func(error) bool) http.Handler {
+func (n *Node) Mount(identify func(*http.Request) (Identity, error), isTemporary func(error) bool) http.Handler {
 	loginOf := func(r *http.Request) (any, error) {
-		known := route.RevocationsOf(n.realms)
+		known := n.realms.Revocations()
 		id, err := identify(r)
 		if err != nil && isTemporary(err) {
 			return nil, err

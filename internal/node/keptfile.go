@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"kleeblatt/broker/eventstore"
-	"kleeblatt/internal/cluster"
 )
 
 const (
@@ -37,7 +36,7 @@ func (n *Node) openKeptFile() {
 
 	list, err := n.dataDir.KeptList()
 	if list != nil {
-		err = cluster.LoadKeptList(n.cluster, list)
+		err = n.cluster.LoadKeptList(list)
 	}
 	if err != nil {
 		n.log.Warn("cannot load the saved kept topics, so their events are buffered only when their subscribers "+
@@ -55,13 +54,13 @@ func (w *keptFileWriter) run() {
 	for pause := keptSaveInterval; ; {
 		select {
 		case <-w.stop:
-			w.save(cluster.KeptTopicsToSave(n.cluster))
+			w.save(n.cluster.KeptTopicsToSave())
 			return
 		case <-time.After(pause):
 		}
 
 		var topics *eventstore.Topics
-		if n.clusterExecutor.runAndWaitUntil(w.stop, func() { topics = cluster.KeptTopicsToSave(n.cluster) }) {
+		if n.clusterExecutor.runAndWaitUntil(w.stop, func() { topics = n.cluster.KeptTopicsToSave() }) {
 			written := w.save(topics)
 			pause = max(keptSaveInterval, time.Duration(written)*time.Second/keptSaveBytesPerSecond)
 		}
@@ -77,7 +76,7 @@ func (w *keptFileWriter) save(topics *eventstore.Topics) int {
 
 	var list []byte
 	if topics != nil {
-		list = eventstore.EncodeKeptList(topics)
+		list = topics.EncodeKeptList()
 	}
 
 	err := w.node.dataDir.SaveKeptList(list)

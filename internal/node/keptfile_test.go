@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -41,7 +40,7 @@ func TestNextRunLoadsKeptList(t *testing.T) {
 			settle(t, n)
 
 			var topics int
-			n.clusterExecutor.runAndWait(func() { topics = cluster.KeptTopicsToSave(n.cluster).Len() })
+			n.clusterExecutor.runAndWait(func() { topics = n.cluster.KeptTopicsToSave().Len() })
 			if topics != test.wantTopics {
 				t.Errorf("the next run keeps %d topics, want %d", topics, test.wantTopics)
 			}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/telemetry"
 )
@@ -23,7 +22,7 @@ func (n *Node) watchLoginsOf(users []config.User) {
 func (n *Node) queryUserActivity(authIDs map[string]bool) map[string]telemetry.UserActivity {
 	activity := map[string]telemetry.UserActivity{}
 	n.clusterExecutor.runAndWait(func() {
-		tables.VisitUserActivity(n.cluster.Directory(), authIDs, func(authID string, endedSession uint64) {
+		n.cluster.Directory().VisitUserActivity(authIDs, func(authID string, endedSession uint64) {
 			a := activity[authID]
 			a.HasSession = a.HasSession || endedSession == 0
 			a.EndedSession = max(a.EndedSession, endedSession)

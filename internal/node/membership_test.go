@@ -105,7 +105,7 @@ func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 	}
 	outsider, log3 := runLogged(t, soonAlone, "--name", "n3", "--cluster-key-file", key("another secret of that size"),
 		"--join", n1.GossipAddr())
-	err := <-outsider.Failed()
+	err := <-outsider.fatalError
 	if !strings.Contains(err.Error(), "--cluster-key-file") {
 		t.Errorf("the newcomer exited with: %v", err)
 	}
@@ -149,7 +149,7 @@ func TestMembershipForeignAddressStopsNoNode(t *testing.T) {
 		t.Error("the node did not log the key mismatch")
 	}
 	select {
-	case err := <-n.Failed():
+	case err := <-n.fatalError:
 		t.Errorf("the node failed with: %v", err)
 	default:
 	}

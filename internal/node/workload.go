@@ -112,14 +112,14 @@ func (m *workMeter) init(loop transport.Loop, w *worker.Worker, cluster *cluster
 	}
 	m.unfinishedQueries = func() int64 {
 		now := loop.Now()
-		return reads.unlessStalled(now, int64(worker.RunningReads(w)))*m.wholeRead.nanos() +
+		return reads.unlessStalled(now, int64(w.RunningReads()))*m.wholeRead.nanos() +
 			queries.unlessStalled(now, m.peerQueries.Load())*m.peerNanos()
 	}
 }
 
 // step is Worker.Step, but measures the results of history reads.
 func (m *workMeter) step(in *worker.Input, out []worker.Effect) []worker.Effect {
-	if in.Kind != worker.InQueryResponse || !worker.IsRunningRead(m.worker, in.Token) {
+	if in.Kind != worker.InQueryResponse || !m.worker.IsRunningRead(in.Token) {
 		return m.worker.Step(in, out)
 	}
 
@@ -215,7 +215,7 @@ func (e *executor) hasTimeForMailbox() bool {
 }
 
 // AwaitedResponses implements transport.Workload.
-func (e *executor) AwaitedResponses() int { return worker.OpenInvocations(e.worker) }
+func (e *executor) AwaitedResponses() int { return e.worker.OpenInvocations() }
 
 // HasBacklog implements transport.Workload. Its threshold is below that at which the links resume,
 // so they go first.

@@ -19,9 +19,8 @@ type HistoryClock struct {
 	latestDate   atomic.Int64
 }
 
-// HistoryClockOf returns the clock of a node. It is not a method, because Realms is part of the
-// released API.
-func HistoryClockOf(r *Realms) *HistoryClock { return &r.historyClock }
+// HistoryClock returns the clock of a node.
+func (r *Realms) HistoryClock() *HistoryClock { return &r.historyClock }
 
 // SetWall tells the clock the wall-clock time in whole milliseconds. Each reading is up to a
 // millisecond early, so the best one counts for as long as the others agree with it.

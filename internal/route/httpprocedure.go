@@ -47,11 +47,11 @@ func (p *HTTPProcedure) outranks(other *HTTPProcedure) bool {
 
 // HasHTTPProcedures reports whether FindHTTPProcedure can find anything in the realm. It is cheap
 // enough for every call.
-func HasHTTPProcedures(r *Realm) bool { return len(r.accessConfig.Load().httpProcedures) > 0 }
+func (r *Realm) HasHTTPProcedures() bool { return len(r.accessConfig.Load().httpProcedures) > 0 }
 
 // FindHTTPProcedure returns the most specific entry that serves a URI, or a whole pattern, in the
 // realm. It returns nil if there is none.
-func FindHTTPProcedure(r *Realm, match wamp.Match, uri string) (best *HTTPProcedure) {
+func (r *Realm) FindHTTPProcedure(match wamp.Match, uri string) (best *HTTPProcedure) {
 	for _, p := range r.accessConfig.Load().httpProcedures {
 		applies := p.covers(match, uri) && (p.Realm == r.Name || wamp.IsRealmTemplate(p.Realm))
 		if applies && (best == nil || p.outranks(best)) {
@@ -65,8 +65,8 @@ func FindHTTPProcedure(r *Realm, match wamp.Match, uri string) (best *HTTPProced
 	return best
 }
 
-// HTTPProceduresOf returns the entries that apply to a realm.
-func HTTPProceduresOf(r *Realm) (entries []*HTTPProcedure) {
+// CurrentHTTPProcedures returns the entries that apply to a realm.
+func (r *Realm) CurrentHTTPProcedures() (entries []*HTTPProcedure) {
 	for _, p := range r.accessConfig.Load().httpProcedures {
 		if p.Realm == r.Name || wamp.IsRealmTemplate(p.Realm) {
 			entries = append(entries, p)
@@ -74,10 +74,6 @@ func HTTPProceduresOf(r *Realm) (entries []*HTTPProcedure) {
 	}
 	return entries
 }
-
-// SetHTTPProcedures sets the entries of a realm. Those of a template may include entries that name
-// one of its realms.
-func SetHTTPProcedures(c *RealmConfig, entries []*HTTPProcedure) { c.httpProcedures = entries }
 
 // CallPurpose specifies on whose behalf a call is made.
 type CallPurpose uint8

@@ -20,9 +20,8 @@ const (
 // loop of a node share it.
 type HybridClock struct{ latest atomic.Uint64 }
 
-// HybridClockOf returns the clock of a node. It is not a method, because Realms is part of the
-// released API.
-func HybridClockOf(r *Realms) *HybridClock { return &r.hybridClock }
+// HybridClock returns the clock of a node.
+func (r *Realms) HybridClock() *HybridClock { return &r.hybridClock }
 
 // Latest returns the greatest value that the node has issued or observed.
 func (c *HybridClock) Latest() uint64 { return c.latest.Load() }

@@ -26,7 +26,7 @@ func newRealmAccess(c *RealmConfig) *realmAccess {
 		auth:           c.Auth,
 		limits:         c.Limits,
 		histories:      c.Histories,
-		httpProcedures: c.httpProcedures,
+		httpProcedures: c.HTTPProcedures,
 		roles:          make(map[string]*Role, len(c.Roles)),
 	}
 	if r.auth == nil {
@@ -42,9 +42,8 @@ func newRealmAccess(c *RealmConfig) *realmAccess {
 // CurrentAuth returns the realm's authentication settings as of the last reload.
 func (r *Realm) CurrentAuth() *auth.Realm { return r.accessConfig.Load().auth }
 
-// LimitsOf returns the realm's session limits as of the last reload. It is not a method, because
-// the exported API reaches Realm.
-func LimitsOf(r *Realm) SessionLimits { return r.accessConfig.Load().limits }
+// CurrentLimits returns the realm's session limits as of the last reload.
+func (r *Realm) CurrentLimits() SessionLimits { return r.accessConfig.Load().limits }
 
 // Role returns the role with that name as of the last reload, or DefaultRole.
 func (r *Realm) Role(name string) *Role {
@@ -183,12 +182,6 @@ func (p *Policy) Guards(realm string, match wamp.Match, uri string) bool {
 		}
 	}
 	return false
-}
-
-// Allows is AllowsOn for a listener without a name. Programs can reach it through the exported API,
-// so it must stay.
-func (p *Policy) Allows(realm, authID, role string, source AuthSource) bool {
-	return p.AllowsOn("", realm, authID, role, source)
 }
 
 // AllowsOn reports whether an open session may stay under this policy, which requires that its user

@@ -59,7 +59,7 @@ type RealmConfig struct {
 
 	Auth   *auth.Realm            // the realm's authentication settings; nil allows anonymous clients
 	Roles  map[string]*RoleConfig // the roles by name; roles that are not listed are unrestricted
-	Limits SessionLimits          // the default limits for roles that set none; see LimitsOf
+	Limits SessionLimits          // the default limits for roles that set none; see CurrentLimits
 
 	// BarrierMillis is the timeout of the barrier for each SUBSCRIBE and REGISTER without
 	// x_barrier, or 0 for no barrier.
@@ -75,7 +75,8 @@ type RealmConfig struct {
 	// TopicHistories lists the realm's per-topic histories. See Policy.TopicHistories.
 	TopicHistories TopicHistories
 
-	httpProcedures []*HTTPProcedure // see FindHTTPProcedure
+	// HTTPProcedures of a template may include entries that name one of its realms.
+	HTTPProcedures []*HTTPProcedure
 }
 
 // HistoryConfig names a subscription whose events are stored. A zero limit selects the default.
@@ -168,7 +169,7 @@ func fixedOptionsOf(c RealmConfig) RealmConfig {
 	c.Limits = SessionLimits{}
 	c.Histories = nil
 	c.TopicHistories = nil
-	c.httpProcedures = nil
+	c.HTTPProcedures = nil
 	return c
 }
 

@@ -22,21 +22,21 @@ func (c *RetainedChange) Next() *RetainedChange { return c.next.Load() }
 
 // LastRetainedChange returns the end of the list. A later call of Realm.Retained reflects that
 // change.
-func LastRetainedChange(r *Realms) *RetainedChange { return r.lastRetainedChange.Load() }
+func (r *Realms) LastRetainedChange() *RetainedChange { return r.lastRetainedChange.Load() }
 
 // AppendRetainedChange records a change of a realm's retained events. Only the cluster loop may
 // call it, after SetRetained.
-func AppendRetainedChange(r *Realms, change *RetainedChange) {
+func (r *Realms) AppendRetainedChange(change *RetainedChange) {
 	r.lastRetainedChange.Load().next.Store(change)
 	r.lastRetainedChange.Store(change)
 }
 
 // SetExpiryTime publishes the wall-clock time, in milliseconds, by which retained events expire.
-func SetExpiryTime(r *Realms, wallMillis int64) { r.expiryMillis.Store(wallMillis) }
+func (r *Realms) SetExpiryTime(wallMillis int64) { r.expiryMillis.Store(wallMillis) }
 
 // ExpiredVersion returns the version up to which a realm's retain_for has ended all events, or 0.
 // These events leave no tombstone.
-func ExpiredVersion(r *Realms, realm *Realm) uint64 {
+func (r *Realms) ExpiredVersion(realm *Realm) uint64 {
 	publishedUntil := r.expiryMillis.Load() - realm.RetainFor.Milliseconds()
 	if realm.RetainFor == 0 || publishedUntil <= 0 {
 		return 0

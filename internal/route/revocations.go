@@ -89,5 +89,5 @@ func (r *Realms) BeginQuarantine() uint64 { return r.quarantineNumber.Add(1) }
 // QuarantineNumber returns the latest result of BeginQuarantine, or 0.
 func (r *Realms) QuarantineNumber() uint64 { return r.quarantineNumber.Load() }
 
-// RevocationsOf returns the current revocations. Any goroutine may call it.
-func RevocationsOf(r *Realms) *revocation.Snapshot { return r.revocations.Load() }
+// Revocations returns the current revocations. Any goroutine may call it.
+func (r *Realms) Revocations() *revocation.Snapshot { return r.revocations.Load() }

@@ -98,7 +98,7 @@ func (r *Role) OpenSessions() int64 { return r.openSessionCount.Load() }
 
 // AddSession counts a new session. It returns false if the realm or the role has reached its limit.
 func (r *Role) AddSession(realm *Realm) bool {
-	if !incrementWithinLimit(&realm.openSessionCount, LimitsOf(realm).Sessions) {
+	if !incrementWithinLimit(&realm.openSessionCount, realm.CurrentLimits().Sessions) {
 		return false
 	}
 	if !incrementWithinLimit(&r.openSessionCount, r.Limits.Sessions) {

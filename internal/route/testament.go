@@ -10,7 +10,7 @@ import (
 // ordinary publication with the same topic and receiver filter. It returns nil if there is none, or
 // if the testament is not to be retained. If a competing event remains after the router has tried
 // to retain the testament, that event is newer, and the testament is outdated.
-func RetainedEventCompetingWith(r *Realm, f *wire.Frame) *topics.RetainedEvent {
+func (r *Realm) RetainedEventCompetingWith(f *wire.Frame) *topics.RetainedEvent {
 	if f.Flags&wire.FlagRetain == 0 {
 		return nil
 	}

@@ -19,7 +19,7 @@ import (
 
 // NextVersion returns the version of a publication of this node. now is a reading of the monotonic
 // clock in nanoseconds.
-func NextVersion(r *Realms, now int64) uint64 {
+func (r *Realms) NextVersion(now int64) uint64 {
 	micros := uint64(max(r.historyClock.WallMicros(now), 0))
 	return r.hybridClock.advance((micros/1e3)<<HybridClockCounterBits|(micros%1e3)<<versionStepBits, versionStepBits)
 }
@@ -33,7 +33,7 @@ func ParseRetainedEvent(f *wire.Frame, e *topics.RetainedEvent) error {
 
 // VersionDetails returns the details wamp.DetailVersion and wamp.DetailOriginal of a retained
 // publication. original is 0 if the event does not have that detail.
-func VersionDetails(r *Realm, f *wire.Frame) (version, original uint64) {
+func (r *Realm) VersionDetails(f *wire.Frame) (version, original uint64) {
 	switch {
 	case f.Flags&wire.FlagVersioned != 0:
 		version = f.Version

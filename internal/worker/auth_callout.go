@@ -46,7 +46,6 @@ type calloutResult struct {
 	tooManyCallouts bool   // the call was not sent, because too many callouts are waiting
 	errorURI        string // the URI of the callee's ERROR; "" for a result
 	args            []any
-	kwargs          codec.Dict
 	claims          auth.Claims // the claims that an authenticator has returned
 	// claimsErr is why the claims in the response cannot be used.
 	claimsErr error
@@ -247,7 +246,7 @@ func readCalloutResult(f *wire.Frame) (r calloutResult) {
 	case f.Kind == wire.Error && isRouterError(f.URI):
 		r.failureReason = string(f.URI)
 	default:
-		r.args, r.kwargs = codec.ReadPayload(f.Serializer, f.Payload)
+		r.args, _ = codec.ReadPayload(f.Serializer, f.Payload)
 		if f.Kind == wire.Error {
 			r.errorURI = string(f.URI)
 		} else {

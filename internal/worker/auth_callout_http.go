@@ -12,7 +12,7 @@ func (c *callout) httpProcedure() *route.HTTPProcedure {
 	if c.realm == nil || !c.realm.Served() {
 		return nil
 	}
-	return route.FindHTTPProcedure(c.realm, wamp.Exact, c.procedure)
+	return c.realm.FindHTTPProcedure(wamp.Exact, c.procedure)
 }
 
 // sendOverHTTP sends a callout to the backend of an entry. It fills in x, which may be nil.

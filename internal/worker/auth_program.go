@@ -3,7 +3,6 @@ package worker
 import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/auth/revocation"
-	"kleeblatt/internal/route"
 )
 
 // isPage reports whether a session has connected through the embedding program's HTTP server.
@@ -18,15 +17,15 @@ func (w *Worker) beginLogin(slot uint32, r *auth.Realm, a *auth.Attempt) auth.Ou
 		return r.Begin(a, w.config.Rand)
 	}
 
-	login, ok := a.ProgramLogin.(*auth.ProgramLogin)
-	if !ok { // an identity is valid for one HELLO
+	login := a.ProgramLogin
+	if login == nil { // an identity is valid for one HELLO
 		return auth.Outcome{Refusal: auth.OutdatedIdentityRefusal}
 	}
 
 	// A revocation ends only open sessions, so a client could otherwise outlast a logout by
 	// delaying its HELLO.
 	key := revocation.Key{Realm: login.Realm, Kind: revocation.User, ID: login.AuthID}
-	if latest, found := route.RevocationsOf(w.config.Realms).Get(key); found && latest.At != login.RevokedAt {
+	if latest, found := w.config.Realms.Revocations().Get(key); found && latest.At != login.RevokedAt {
 		return auth.Outcome{Refusal: auth.OutdatedIdentityRefusal}
 	}
 

@@ -45,7 +45,6 @@ type quarantine struct {
 
 	number            uint64 // the number of the latest quarantine; see route.Realms.BeginQuarantine
 	coversNewSessions bool
-	isNarrowing       bool // the sweep has not reached all sessions yet
 	delayEndsAt       int64
 	grantsBySlot      map[uint32]quarantinedGrants
 }
@@ -63,7 +62,6 @@ func (q *quarantine) beginFirstStage(number uint64) {
 	}
 
 	q.coversNewSessions = true
-	q.isNarrowing = true
 	for slot := range q.sessions.sessions {
 		q.addSession(uint32(slot))
 	}
@@ -254,7 +252,6 @@ func (q *quarantine) continueSweep(x *RevocationSweep) {
 	}
 
 	x.isDone = x.nextSessionSlot >= len(w.sessions.sessions)
-	q.isNarrowing = !x.isDone
 }
 
 // authorizeAgain starts the second stage for a session, and returns the number of the session's

@@ -165,7 +165,7 @@ func revocationReason(p *route.Policy, s *session, listener string, method auth.
 		return "realm " + wamp.Quoted(s.realm.Name) + " was removed from this node's configuration"
 	case s.authSource == route.AuthRelay: // the node stops the relay if its setting changes
 		return ""
-	case listener == auth.ProgramListener && auth.AdmitsProgramUser(settings, s.authID, s.authRole):
+	case listener == auth.ProgramListener && settings.AdmitsProgramUser(s.authID, s.authRole):
 		return ""
 	case listener == auth.ProgramListener:
 		return "this session's role may no longer join this realm, or its authid now belongs to a configured user"
@@ -301,7 +301,7 @@ func (w *Worker) refuseRevokedSubscribe(q *waitingRequest, match wamp.Match, top
 func (w *Worker) registrationRevocationReason(q *waitingRequest, match wamp.Match, uri string) string {
 	uri = wamp.PublicProcedure(uri)
 	switch {
-	case route.FindHTTPProcedure(w.sessions.sessions[q.slot].realm, match, uri) != nil:
+	case w.sessions.sessions[q.slot].realm.FindHTTPProcedure(match, uri) != nil:
 		return servedOverHTTPText
 	case !w.mayRegisterAuthProcedure(q.slot, match, uri):
 		return authProcedureDeniedText

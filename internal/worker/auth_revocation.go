@@ -82,7 +82,7 @@ func NewRevocationSweeps(entries []revocation.Entry, workers int) []*RevocationS
 	for _, e := range entries {
 		switch e.Kind {
 		case revocation.Recheck:
-			sweep.recheckedUsers[sessionUser{realm: e.Realm, authID: revocation.RecheckedName(e.Key)}] = true
+			sweep.recheckedUsers[sessionUser{realm: e.Realm, authID: e.Key.RecheckedName()}] = true
 		case revocation.RecheckNode:
 			sweep.rechecksAll = true
 		default:

@@ -302,7 +302,7 @@ func (w *Worker) countCrossing(slot uint32, o crossing.Obstacle) {
 }
 
 // Crossings returns how often the waits of a worker's sessions have met each limit and pause.
-func Crossings(w *Worker) *crossing.Counts { return &w.crossings }
+func (w *Worker) Crossings() *crossing.Counts { return &w.crossings }
 
 // stopReading adds a pause to a session.
 func (w *Worker) stopReading(slot uint32) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/session/traffic"
 	"kleeblatt/internal/wamp"
 )
@@ -116,23 +117,16 @@ func (p *pausedSessions) delayedProcedures(slot uint32) (uris []string) {
 	return uris
 }
 
-// PublisherPause describes a publisher that waits for a subscriber.
-type PublisherPause struct {
-	Publisher, Subscriber             uint64
-	PublisherAuthID, SubscriberAuthID string
-	Duration                          time.Duration
-}
-
 // LongestPublisherPause returns the publisher that has been waiting for a subscriber for the
 // longest time, or the zero value if none waits.
-func LongestPublisherPause(w *Worker, now int64) (longest PublisherPause) {
+func (w *Worker) LongestPublisherPause(now int64) (longest route.PublisherPause) {
 	for slot, cause := range w.pauses.pausedSessions.causesBySlot {
 		s := &w.sessions.sessions[slot]
 		duration := time.Duration(now - cause.since)
 
 		// The session id breaks ties, so that the result does not depend on the map's order.
 		if duration > longest.Duration || (duration == longest.Duration && s.id > longest.Publisher) {
-			longest = PublisherPause{
+			longest = route.PublisherPause{
 				Publisher:        s.id,
 				PublisherAuthID:  traffic.TruncateName(s.authID),
 				Subscriber:       cause.subscriber,

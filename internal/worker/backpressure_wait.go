@@ -64,7 +64,7 @@ func (s *session) countPublication(to *topicMatches, payloadBytes int) {
 }
 
 // MinReadRate returns the bytes per second against which the transport measures the client on c.
-func MinReadRate(w *Worker, c Conn) int {
+func (w *Worker) MinReadRate(c Conn) int {
 	slot, ok := w.sessions.byConn.get(uint64(c))
 	if !ok {
 		return 0

@@ -115,14 +115,14 @@ func TestWhoIsWaitedFor(t *testing.T) {
 					s.pass(time.Second, true)
 				}
 
-				pause := worker.LongestPublisherPause(s.Nodes[0].Workers[0], s.Now)
+				pause := s.Nodes[0].Workers[0].LongestPublisherPause(s.Now)
 				if isReported := pause.Duration >= 6*time.Second &&
 					pause.SubscriberAuthID != ""; isReported != c.waits {
 					t.Errorf("the reported pause is %+v", pause)
 				}
 
 				s.report(worker.OutboxDrained)
-				pause = worker.LongestPublisherPause(s.Nodes[0].Workers[0], s.Now)
+				pause = s.Nodes[0].Workers[0].LongestPublisherPause(s.Now)
 				if s.backend.Paused || pause.Publisher != 0 || s.viewer.Node.Workers[0].Stats().SlowSessions != 0 {
 					t.Errorf("the viewer has caught up, but is still waited for or counted as slow: %+v", pause)
 				}

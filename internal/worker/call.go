@@ -68,7 +68,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	if w.outgoingCalls.Pending(dealer.Slot(slot)) >= s.role.Calls {
 		// Calls without a backend or a registration end at once, so they delay no drain.
 		if s.role.metaCalls > 0 && metaProcedures[wamp.UnsafeString(m.URI)] == nil &&
-			(route.HasHTTPProcedures(s.realm) || w.matchProcedure(s.realm, m.URI) != nil) {
+			(s.realm.HasHTTPProcedures() || w.matchProcedure(s.realm, m.URI) != nil) {
 			w.denyRequest(slot, m, wamp.ErrUnavailable, shuttingDownText)
 			return
 		}
@@ -182,7 +182,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	var r *procedures.Registration
 	if hit {
 		r = cached.registration
-	} else if route.HasHTTPProcedures(s.realm) && w.callData.httpCalls.tryRoute(c, f) {
+	} else if s.realm.HasHTTPProcedures() && w.callData.httpCalls.tryRoute(c, f) {
 		return
 	}
 	w.routeCall(c, f, r, wire.RefusedCalleeGone)

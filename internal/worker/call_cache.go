@@ -44,7 +44,7 @@ func (p *procedureCache) dropHTTPProcedures() {
 }
 
 func isServedOverHTTP(realm *route.Realm, uri []byte) bool {
-	return route.FindHTTPProcedure(realm, wamp.Exact, wamp.UnsafeString(uri)) != nil
+	return realm.FindHTTPProcedure(wamp.Exact, wamp.UnsafeString(uri)) != nil
 }
 
 // lookupProcedure returns the cache entry of a procedure, or nil.
@@ -72,7 +72,7 @@ func (w *Worker) matchProcedure(realm *route.Realm, uri []byte) *procedures.Regi
 	if r == nil || len(uri) == 0 || len(uri) > maxCachedProcedureURIBytes || w.drainState.restrictsCalls() {
 		return r
 	}
-	if wamp.IsReservedURI(uri) || (route.HasHTTPProcedures(realm) && isServedOverHTTP(realm, uri)) {
+	if wamp.IsReservedURI(uri) || (realm.HasHTTPProcedures() && isServedOverHTTP(realm, uri)) {
 		return r
 	}
 

@@ -46,7 +46,7 @@ func newHTTPCalls(w *Worker) httpCalls {
 }
 
 // HTTPCallOf returns the call that an FxStartHTTPCall or FxCancelHTTPCall of the worker refers to.
-func HTTPCallOf(w *Worker, e *Effect) *route.HTTPCall {
+func (w *Worker) HTTPCallOf(e *Effect) *route.HTTPCall {
 	return w.callData.httpCalls.pendingByToken[e.Token].call
 }
 
@@ -121,7 +121,7 @@ func clientNetworkOf(c *auth.Channel) uint32 {
 func (h *httpCalls) tryRoute(c *dealer.Call, f *wire.Frame) bool {
 	w := h.worker
 	s := &w.sessions.sessions[c.Caller]
-	entry := route.FindHTTPProcedure(s.realm, wamp.Exact, wamp.UnsafeString(f.URI))
+	entry := s.realm.FindHTTPProcedure(wamp.Exact, wamp.UnsafeString(f.URI))
 	if entry == nil {
 		return false
 	}

@@ -97,7 +97,7 @@ func (wa *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limi
 		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrPayloadSizeExceeded,
 			refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
 	case !wa.historyBudget.Fits(owner, wa.unchargedBytes(owner, bytes)):
-		wa.worker.stats.extraLimited[route.ExtraLimitSyncedHistoryBytes]++
+		wa.worker.stats.Limited[route.LimitSyncedHistoryBytes]++
 		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable,
 			refused+"the realm has used up its share of limits.synced_history_bytes; "+
 				"clear histories, or ask the operator to raise the limit")
@@ -106,7 +106,7 @@ func (wa *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limi
 	case now-wa.lastProgressAt >= diskStallTime && wa.sendElsewhere(slot):
 		return false
 	default:
-		wa.worker.stats.extraLimited[route.ExtraLimitWithheldAcks]++
+		wa.worker.stats.Limited[route.LimitWithheldAcks]++
 		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable,
 			refused+"too many publications are waiting for disks; retry later, or on another node")
 	}

@@ -45,7 +45,7 @@ func (h *historyReads) releaseCharges(call uint64) {
 // the limit is reached, it ends the call and returns false.
 func (h *historyReads) begin(c *dealer.Call, q *route.Query) bool {
 	if !h.countPool.Take(q.Owner, 1) {
-		h.stats.extraLimited[route.ExtraLimitHistoryReads]++
+		h.stats.Limited[route.LimitHistoryReads]++
 		h.worker.endCallWithError(c, wamp.ErrUnavailable,
 			"the node has reached its limit of waiting history reads; send fewer at a time, and retry")
 		return false

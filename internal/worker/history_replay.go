@@ -22,7 +22,7 @@ func (h *historyReads) recordReplayedEvent(session, subscription uint64, f *wire
 	h.lastEvents.recentArrivals.Add(h.epoch+h.worker.now/1e6, f)
 
 	reads := h.worker.eventRecovery.readScheduler.bySession[session]
-	if reads == nil || wire.IsHeldCopy(f) {
+	if reads == nil || f.IsHeldCopy() {
 		return
 	}
 

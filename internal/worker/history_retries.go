@@ -101,7 +101,7 @@ func (a *awaitedRetries) has(
 	arrival eventstore.Arrival,
 ) bool {
 	if f.Flags&wire.FlagRecordedInHistory == 0 ||
-		wire.OriginalKey(f).N <= a.awaitedAfter(store, slot, id, f.Once.Stream) {
+		f.OriginalKey().N <= a.awaitedAfter(store, slot, id, f.Once.Stream) {
 		return false
 	}
 	return !arrival.IsSecondRetry || !a.bySlot[slot][id].lacksDeliveries
@@ -111,9 +111,9 @@ func (a *awaitedRetries) has(
 func (a *awaitedRetries) recordDelivery(slot uint32, id uint64, f *wire.Frame) {
 	c := a.bySlot[slot][id]
 	if i, found := c.indexOf(f.Once.Stream); found {
-		c.latest[i] = wire.OriginalKey(f)
+		c.latest[i] = f.OriginalKey()
 	} else if a.entryCount < maxAwaitedRetryEntries {
-		c.latest = slices.Insert(c.latest, i, wire.OriginalKey(f))
+		c.latest = slices.Insert(c.latest, i, f.OriginalKey())
 		a.entryCount++
 	} else {
 		c.lacksDeliveries = true

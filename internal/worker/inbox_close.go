@@ -84,7 +84,7 @@ func (ib *inboxes) failUnansweredInvocations(b *inbox) {
 // InClosed must follow. A session that is suspended or has queued messages handles them as if it
 // had read them ahead. The result counts the messages that concern other sessions and are dropped:
 // all from the first that does not fit, or all if the session is only paused.
-func QueueUnreadMessages(w *Worker, c Conn, messages [][]byte) (dropped int) {
+func (w *Worker) QueueUnreadMessages(c Conn, messages [][]byte) (dropped int) {
 	slot, found := w.sessions.byConn.get(uint64(c))
 	if !found || w.sessions.sessions[slot].state != stateOpen {
 		return 0
@@ -113,7 +113,7 @@ func QueueUnreadMessages(w *Worker, c Conn, messages [][]byte) (dropped int) {
 
 // HasSession reports whether the worker has a session for a connection. After InClosed, that means
 // that the session still has messages to handle, and that FxLogSessionEnd will report its end.
-func HasSession(w *Worker, c Conn) bool {
+func (w *Worker) HasSession(c Conn) bool {
 	_, found := w.sessions.byConn.get(uint64(c))
 	return found
 }

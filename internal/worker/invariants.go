@@ -86,7 +86,7 @@ func (s *subscription) matchesTopic(uri []byte) bool {
 
 // CheckPositions returns an error if a session of w has used a subscription or source that its last
 // position lacks.
-func CheckPositions(w *Worker) error { return w.eventRecovery.store.CheckPositions() }
+func (w *Worker) CheckPositions() error { return w.eventRecovery.store.CheckPositions() }
 
 // Pending returns the number of calls, invocations and proposals in flight.
 func (w *Worker) Pending() int {

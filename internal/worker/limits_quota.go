@@ -133,7 +133,7 @@ func (st *authorizationState) quotaOf(realm *route.Realm, r *route.Role, isForPa
 			Role:             r,
 			isForPages:       isForPages,
 			reloadGeneration: st.reloadRecheck.reloadGeneration,
-			SessionLimits:    r.Limits.Or(route.LimitsOf(realm)).Or(nodeLimits),
+			SessionLimits:    r.Limits.Or(realm.CurrentLimits()).Or(nodeLimits),
 		}
 		if r.Trust != nil {
 			q.trustLevelPlusOne = min(*r.Trust, wire.MaxTrustLevel) + 1

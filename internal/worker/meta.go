@@ -517,7 +517,7 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 	// A clear must not delete what the session publishes next.
 	switch q.Kind {
 	case route.QueryRetainedClear:
-		q.Version = route.NextVersion(w.config.Realms, w.now)
+		q.Version = w.config.Realms.NextVersion(w.now)
 	case route.QueryHistoryClear:
 		w.inboxes.onClearStarted(c, q.URI)
 	}

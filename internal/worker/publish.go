@@ -158,7 +158,7 @@ func (w *Worker) attachSequenceNumber(f *wire.Frame, to *topicMatches, acknowled
 
 	if to.hasSharedHistory && !history.FiltersBySessionID(&f.Filter) {
 		f.Flags |= wire.FlagDated
-		f.Date = route.HistoryClockOf(w.config.Realms).NextDate(w.now)
+		f.Date = w.config.Realms.HistoryClock().NextDate(w.now)
 	}
 
 	// An event for chosen sessions is not meant for later readers, unlike one that excludes some.

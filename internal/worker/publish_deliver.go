@@ -66,7 +66,7 @@ func (w *Worker) deliverPublication(
 	if f.Flags&(wire.FlagOnceStream|wire.FlagRecordedInHistory|wire.FlagRetain|wire.FlagDated) != 0 {
 		if f.Flags&wire.FlagDated != 0 {
 			reusable = false // each publication needs its own date
-			route.HistoryClockOf(w.config.Realms).Observe(w.now, f.Date)
+			w.config.Realms.HistoryClock().Observe(w.now, f.Date)
 		}
 		if f.Flags&wire.FlagOnceStream != 0 {
 			w.fanout.arrival = w.eventRecovery.store.RecordArrival(w.now, &f.Once, uint8(node))
@@ -76,7 +76,7 @@ func (w *Worker) deliverPublication(
 			w.eventRecovery.historyReads.recordLiveEvent(w.now, f, to)
 		}
 		if f.Flags&wire.FlagRetain != 0 {
-			route.HybridClockOf(w.config.Realms).Observe(f.KnownVersion())
+			w.config.Realms.HybridClock().Observe(f.KnownVersion())
 			w.retainedValues.beginLive(f, realm, to.entries)
 		}
 	}
@@ -206,7 +206,7 @@ func (w *Worker) sendToReceiverGroups(f *wire.Frame, realm *route.Realm, to *top
 	}
 
 	if w.histories.Recording() > 0 && !w.fanout.arrival.IsRepeat && to.workers&w.selfWorkerSet != 0 {
-		if !w.histories.Record(route.HistoryClockOf(w.config.Realms).WallMicros(w.now)/1e3, f, to.entries) {
+		if !w.histories.Record(w.config.Realms.HistoryClock().WallMicros(w.now)/1e3, f, to.entries) {
 			bytes, limit := w.histories.LastSkipped()
 			size := history.Oversize{Bytes: bytes, Limit: limit}
 			w.fanout.oversizedEvents.report(w, &w.stats.HistoryTooLarge, w.now, f, size)
@@ -362,7 +362,7 @@ func (w *Worker) setEventDetails(f *wire.Frame, id uint64, match wamp.Match) {
 		d.Topic = f.URI
 	}
 	if f.Flags&wire.FlagRetain != 0 && w.retainedValues.versionReaderCounts[id] > 0 {
-		d.Version, d.Original = route.VersionDetails(w.subscriptionsByID.get(id).realm, f)
+		d.Version, d.Original = w.subscriptionsByID.get(id).realm.VersionDetails(f)
 	}
 	if f.Flags&wire.FlagDisclose != 0 {
 		d.Publisher = f.From.Session

@@ -77,5 +77,5 @@ func (w *Worker) versionOf(f *wire.Frame, realm *route.Realm) uint64 {
 			return e.Clock - 1
 		}
 	}
-	return route.NextVersion(w.config.Realms, w.now)
+	return w.config.Realms.NextVersion(w.now)
 }

@@ -30,7 +30,7 @@ func (p *publisherStreams) admitFromRelay(
 		var originalFrame wire.Frame
 		p.lastStream.AssignPublicationID(w.now, &originalFrame, original)
 		f.ID = originalFrame.ID
-		wire.MarkAsHeldCopy(f, originalFrame.Once.N)
+		f.MarkAsHeldCopy(originalFrame.Once.N)
 	}
 
 	if !isFirst && m.Request != p.nextRelayRequest {

@@ -197,7 +197,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	if _, permitted := w.authorize(slot, auth.Register, match, request); !permitted {
 		return
 	}
-	if route.FindHTTPProcedure(s.realm, match, wamp.UnsafeString(request.URI)) != nil {
+	if s.realm.FindHTTPProcedure(match, wamp.UnsafeString(request.URI)) != nil {
 		w.countDenial(slot, auth.Register, match, wamp.UnsafeString(request.URI), deniedByRouter, servedOverHTTPText)
 		refuse(wamp.ErrNotAuthorized, servedOverHTTPText)
 		return

@@ -3,7 +3,6 @@ package worker
 import (
 	"slices"
 
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
@@ -29,7 +28,7 @@ func (g goneValues) exist() bool { return g.version != 0 }
 // provenGone returns the values that a topic's tombstone or the realm's retain_for has ended. The
 // topic must have no event for the subscriber.
 func (c *corrections) provenGone(x *comparison, events *topics.TopicEvents) goneValues {
-	gone := goneValues{version: route.ExpiredVersion(c.worker.config.Realms, x.follower.realm)}
+	gone := goneValues{version: c.worker.config.Realms.ExpiredVersion(x.follower.realm)}
 	if tombstone := c.latestAdmitted(x, events); tombstone != nil {
 		gone.version = max(gone.version, tombstone.Clock)
 		gone.publication = tombstone.ID

@@ -145,7 +145,7 @@ func (s *retainedReplaySet) start(r *retainedReplay, now int64) {
 
 	// A later page must not hide what is published after SUBSCRIBED. Only synchronized clocks can
 	// show that, on which a kept subscription must not depend.
-	r.maxStartVersion = route.HybridClockOf(s.worker.config.Realms).Latest()
+	r.maxStartVersion = s.worker.config.Realms.HybridClock().Latest()
 	if s.worker.isKept(r.slot, r.subscriptionID) {
 		r.maxStartVersion = 0
 	}

@@ -215,7 +215,7 @@ func (v *retainedValues) addFollower(slot uint32, id uint64) *follower {
 		v.byRealm[f.realm] = new(followedRealm)
 	}
 	if v.lastRead == nil {
-		v.lastRead = route.LastRetainedChange(v.worker.config.Realms)
+		v.lastRead = v.worker.config.Realms.LastRetainedChange()
 	}
 	v.start(f)
 
@@ -309,9 +309,9 @@ func (v *retainedValues) isOverBudget(realm *route.Realm) bool {
 
 func (v *retainedValues) countSkippedCheck(forTestament bool) {
 	if forTestament {
-		v.worker.stats.RepairsSkipped++
+		v.worker.stats.TestamentsUnchecked++
 	} else {
-		v.worker.stats.CatchUpsSkipped++
+		v.worker.stats.RetainedUnchecked++
 	}
 }
 

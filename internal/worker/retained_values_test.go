@@ -193,7 +193,7 @@ func TestAllRetainedEventsMayChangeAtOnce(t *testing.T) {
 				c.Settle()
 			}
 
-			corrections, skipped := len(dashboard.Received)-1, int(n.Workers[0].Stats().CatchUpsSkipped)
+			corrections, skipped := len(dashboard.Received)-1, int(n.Workers[0].Stats().RetainedUnchecked)
 			if corrections+skipped != topics {
 				t.Errorf("%d corrections were sent and %d counted as skipped, want %d in all",
 					corrections, skipped, topics)

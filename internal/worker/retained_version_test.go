@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
@@ -123,7 +122,7 @@ func TestLaterPageHidesOnlyEarlierEvents(t *testing.T) {
 	n := c.Nodes[0]
 	page := &dashboard{Client: c.Join("page", 0, 0, wamp.JSON)}
 	addRemoteValue(t, n.Retention, valueFrame("t.a", 2), 2)
-	route.HybridClockOf(n.Realms).Observe(2)
+	n.Realms.HybridClock().Observe(2)
 	page.setCongested(true)
 	c.SendAndSettle(page.Client, `[32,1,{"get_retained":true,"match":"prefix"},"t."]`)
 	addRemoteValue(t, n.Retention, valueFrame("t.b", 4), 4)

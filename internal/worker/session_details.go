@@ -51,7 +51,7 @@ func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool)
 }
 
 // UserOfSession returns the realm and authid of an open session of a worker.
-func UserOfSession(w *Worker, session uint64) (realm, authID string, ok bool) {
+func (w *Worker) UserOfSession(session uint64) (realm, authID string, ok bool) {
 	slot, ok := w.sessionByID(session)
 	if !ok {
 		return "", "", false

@@ -80,7 +80,7 @@ func (d *drainState) awaitCallsOf(slot uint32) {
 
 // HasFinishedLoneStage reports whether the calls that were in flight at the last InLoneDrain have
 // ended.
-func HasFinishedLoneStage(w *Worker) bool {
+func (w *Worker) HasFinishedLoneStage() bool {
 	l := &w.drainState.lone
 	for len(l.awaitedCallIDs) > 0 && w.outgoingCalls.FindByID(l.awaitedCallIDs[0]) == nil {
 		l.awaitedCallIDs = l.awaitedCallIDs[1:]

@@ -238,7 +238,7 @@ func (ns *newestState) delay(now int64, slot uint32, e *topics.Entry, f *wire.Fr
 	}
 
 	if c.waitingEventBytes+len(f.Payload.Raw) > maxNewestWaitingBytes { // this check saves encoding the frame
-		ns.stats.extraLimited[route.ExtraLimitNewest]++
+		ns.stats.Limited[route.LimitNewest]++
 		return false
 	}
 
@@ -253,7 +253,7 @@ func (ns *newestState) delay(now int64, slot uint32, e *topics.Entry, f *wire.Fr
 	}
 
 	if c.waitingEventBytes+len(ns.lastWaitingEvent.frame) > maxNewestWaitingBytes {
-		ns.stats.extraLimited[route.ExtraLimitNewest]++
+		ns.stats.Limited[route.LimitNewest]++
 		return false
 	}
 	if ns.lastWaitingEvent.waiterCount == 0 &&
@@ -286,7 +286,7 @@ func (ns *newestState) topicStateOf(
 	}
 
 	if len(c.topics) >= maxNewestTopicsPerSession {
-		ns.stats.extraLimited[route.ExtraLimitNewest]++
+		ns.stats.Limited[route.LimitNewest]++
 		return nil
 	}
 

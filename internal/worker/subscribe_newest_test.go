@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -31,7 +32,7 @@ func TestNewestIsBounded(t *testing.T) {
 	if len(b.Received) != topics+10 {
 		t.Errorf("%d events arrived immediately, want %d", len(b.Received), topics+10)
 	}
-	if n := w.Stats().NewestLimited; n != 20 {
+	if n := w.Stats().Limited[route.LimitNewest]; n != 20 {
 		t.Errorf("%d events were counted beyond the limit, want 20", n)
 	}
 

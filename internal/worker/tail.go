@@ -28,7 +28,7 @@ type tailRecorder struct {
 }
 
 // PollTail passes a viewer's request to the taps of a worker.
-func PollTail(w *Worker, now int64, q tail.Request) tail.Section {
+func (w *Worker) PollTail(now int64, q tail.Request) tail.Section {
 	section, wantsMore := w.tail.Poll(now, q, w.config.Count)
 	if wantsMore {
 		w.fanout.batch.end()

@@ -247,7 +247,7 @@ func (t *testaments) publishAll(slot uint32, unresponsive bool) {
 	waitsForClusterLoop := false
 	for _, element := range slices.Concat(list.elementsByScope[:]...) {
 		f, frame := t.parse(element)
-		if rival := route.RetainedEventCompetingWith(realm, f); rival != nil && rival.Publisher != f.From.Session {
+		if rival := realm.RetainedEventCompetingWith(f); rival != nil && rival.Publisher != f.From.Session {
 			waitsForClusterLoop = true
 		}
 
@@ -278,7 +278,7 @@ func (t *testaments) publishAll(slot uint32, unresponsive bool) {
 // publishUnlessSuperseded publishes a testament that has waited for the cluster loop, unless a
 // newer retained event has superseded it.
 func (t *testaments) publishUnlessSuperseded(realm *route.Realm, op route.Op) {
-	if f, _ := t.parse(op.Element); route.RetainedEventCompetingWith(realm, f) == nil {
+	if f, _ := t.parse(op.Element); realm.RetainedEventCompetingWith(f) == nil {
 		t.publish(realm, f, false)
 	}
 	op.Kind = route.OpTestamentRemove

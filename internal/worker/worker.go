@@ -62,7 +62,7 @@ type WorkerConfig struct {
 	// NumbersInvocationsFromOne starts the invocation ids at 1 in all realms. Tests with scripted
 	// callees set it.
 	NumbersInvocationsFromOne bool
-	Compress         route.Compression // the compression of roles that specify none; 0 means off
+	Compress                  route.Compression // the compression of roles that specify none; 0 means off
 	// StepLimit, unless 0, replaces the bounds on the sessions, subscriptions and positions that
 	// one step handles. The simulator sets it.
 	StepLimit             int
@@ -129,13 +129,9 @@ type Stats struct {
 	BadFrames       uint64                    // frames that could not be parsed
 	HistoryTooLarge uint64                    // publications that were too large for a history
 
-	// history reads, and single events of their results, that were refused because of a limit
-	ReadsRefused uint64
-	// events that x_newest did not delay, because their session was at its limit
-	NewestLimited uint64
-	// The checks of a topic's subscribers that were skipped for lack of memory. RepairsSkipped
-	// counts those that involve a testament. Both names are part of the released API.
-	CatchUpsSkipped, RepairsSkipped uint64
+	// The checks of a topic's subscribers that were skipped for lack of memory. Those that involve
+	// a testament are counted separately.
+	RetainedUnchecked, TestamentsUnchecked uint64
 
 	Testaments uint64 // testaments published, of this worker's sessions or of a lost node's
 	Pauses     uint64 // times that reading from a session was paused
@@ -149,15 +145,9 @@ type Stats struct {
 	// ended by a limit of time or memory.
 	NearWaitTimeouts uint64
 
-	// RetainedCut counts the retained events that new subscribers did not get because there were
-	// too many.
-	//
-	// Deprecated: It stays 0, because a subscriber gets all matching retained events.
-	RetainedCut uint64
-
 	CallErrors [numErrorSources]uint64 // calls of this worker's sessions that ended in an error
 
-	Limited route.LimitCounts // requests that a limit has refused, by limit
+	Limited route.LimitCounts // requests that a limit has refused; see LimitsReached
 	Store   eventstore.Stats
 	// ConfirmationTimeouts counts the kept subscriptions that have waited for
 	// eventstore.SubscriptionStartTimeout.
@@ -167,27 +157,21 @@ type Stats struct {
 	// those that did not suffice.
 	EarlyReads, RepeatedReads uint64
 
-	SyncedHistoryFull uint64 // publications that were refused because of limits.synced_history_bytes
-	WithheldAcksFull  uint64 // publications that were refused because too many were waiting for disks
-
 	CallTimes DurationHistogram // the times from a CALL to its RESULT or ERROR
 	JoinTimes DurationHistogram // the times from HELLO to WELCOME
 	// the counters by realm index; the last entry sums all further realms
 	Realms [MaxRealmsWithOwnCounters + 1]RealmStats
-
-	extraLimited route.ExtraLimitCounts // continues Limited
 }
 
-// ExtraLimitsReached returns how often a worker has reached each limit that Stats.Limited lacks. A
-// method would expose the result's type in the released API.
-func ExtraLimitsReached(s *Stats) route.ExtraLimitCounts {
-	counts := s.extraLimited
+// LimitsReached returns how often the worker has reached each limit.
+func (s *Stats) LimitsReached() route.LimitCounts {
+	counts := s.Limited
 
 	// These limits share their counters with other metrics.
-	counts[route.ExtraLimitRate] += s.Throttled + s.RateClosed
-	counts[route.ExtraLimitMessage] += s.Oversized
-	counts[route.ExtraLimitKeptBytes] += s.Store.Trimmed
-	counts[route.ExtraLimitHistoryEventSize] += s.HistoryTooLarge
+	counts[route.LimitRate] += s.Throttled + s.RateClosed
+	counts[route.LimitMessage] += s.Oversized
+	counts[route.LimitKeptBytes] += s.Store.Trimmed
+	counts[route.LimitHistoryEventSize] += s.HistoryTooLarge
 	return counts
 }
 
@@ -316,7 +300,7 @@ func NewWorker(c WorkerConfig) *Worker {
 		invocationLost:      w.interruptLostInvocation,
 	}
 
-	route.HistoryClockOf(c.Realms).SetWall(0, c.Epoch) // until the cluster loop sets the cluster's time
+	c.Realms.HistoryClock().SetWall(0, c.Epoch) // until the cluster loop sets the cluster's time
 
 	w.transcoding.inspectArenaThreshold = minAnnouncedMessageBytes
 	w.trafficMeter = traffic.NewMeter(traffic.Config{
@@ -380,12 +364,6 @@ func (w *Worker) Stats() Stats {
 	s.CallsPending = w.outgoingCalls.Len()
 	s.InvocationsAbandoned = w.openInvocations.Abandoned()
 	s.InvocationsPending = w.openInvocations.Len() - s.InvocationsAbandoned
-
-	// These fields are part of the released API. A new limit needs none.
-	s.SyncedHistoryFull = s.extraLimited[route.ExtraLimitSyncedHistoryBytes]
-	s.WithheldAcksFull = s.extraLimited[route.ExtraLimitWithheldAcks]
-	s.ReadsRefused = s.extraLimited[route.ExtraLimitHistoryReads]
-	s.NewestLimited = s.extraLimited[route.ExtraLimitNewest]
 	return s
 }
 

@@ -4,13 +4,15 @@ package worker
 // FxReadAccepted.
 
 // RunningReads returns the number of history reads that wait for their events.
-func RunningReads(w *Worker) int { return len(w.eventRecovery.readScheduler.runningByCallID) }
+func (w *Worker) RunningReads() int { return len(w.eventRecovery.readScheduler.runningByCallID) }
 
 // IsRunningRead reports whether the token of an InQueryResponse belongs to a history read.
-func IsRunningRead(w *Worker, token uint64) bool {
+func (w *Worker) IsRunningRead(token uint64) bool {
 	return w.eventRecovery.readScheduler.runningByCallID[token] != nil
 }
 
 // OpenInvocations returns the number of invocations to which the worker's callees have not
 // responded yet.
-func OpenInvocations(w *Worker) int { return w.openInvocations.Len() - w.openInvocations.Abandoned() }
+func (w *Worker) OpenInvocations() int {
+	return w.openInvocations.Len() - w.openInvocations.Abandoned()
+}

@@ -43,7 +43,7 @@ func RecheckName(authID string) string {
 }
 
 // RecheckedName returns the RecheckName in the key of a Recheck.
-func RecheckedName(k Key) string { return k.ID[:max(len(k.ID)-recheckSuffixBytes, 0)] }
+func (k Key) RecheckedName() string { return k.ID[:max(len(k.ID)-recheckSuffixBytes, 0)] }
 
 // RevocationCount returns the number of entries that are not rechecks.
 func (s *Set) RevocationCount() int { return s.revocations.entries }

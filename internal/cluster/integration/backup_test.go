@@ -193,7 +193,7 @@ func TestRestoreWaitsUntilThePeersHaveItsBans(t *testing.T) {
 
 			var banning, unconfirmed []string
 			w.node("x").Later(0, func() {
-				cluster.RestoreAndConfirm(w.node("x").Cluster(), backup, func(_ cluster.MergeResult, names []string) {
+				w.node("x").Cluster().RestoreAndConfirm(backup, func(_ cluster.MergeResult, names []string) {
 					unconfirmed = names
 					banning = slices.DeleteFunc(w.names(), func(name string) bool {
 						return !w.node(name).Realms().Revoked(joe.Realm, banned)

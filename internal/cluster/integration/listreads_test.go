@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
@@ -91,7 +90,7 @@ func (w listWorld) join(c *simtest.Tenant) (subscriptionID string) {
 }
 
 func (w listWorld) requestsInFlight(node int) (count int) {
-	mesh.EachRequest(w.Nodes[node].Cluster().Mesh(), func(_ string, kind wire.RequestKind, _ int64) {
+	w.Nodes[node].Cluster().Mesh().EachRequest(func(_ string, kind wire.RequestKind, _ int64) {
 		if kind == wire.RequestTableChanges {
 			count++
 		}

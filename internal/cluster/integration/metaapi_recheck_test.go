@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/auth"
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"

@@ -113,7 +113,7 @@ func (w *boardWorld) reload(principals *route.Principals, userRules ...auth.Rule
 				Roles:          roles,
 				TopicHistories: boardHistories,
 			})
-			route.SetHTTPProcedures(&realms[len(realms)-1], w.httpProcedures)
+			realms[len(realms)-1].HTTPProcedures = w.httpProcedures
 		}
 		n.Realms().Reload(realms, nil, principals)
 		for i := range n.Loops {

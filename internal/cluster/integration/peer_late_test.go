@@ -308,8 +308,8 @@ func TestLatePeerConfirmsAClear(t *testing.T) {
 func TestLatePeerIsAvoidedBySharedCalls(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		invoke string
-		isAvoided             bool
+		invoke    string
+		isAvoided bool
 	}{
 		{"roundrobin", true},
 		{"random", true},

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route/wire"
@@ -19,7 +18,7 @@ func (w *durableWorld) checkStop(name string, meanwhile ...func()) safety.Verdic
 	w.T.Helper()
 	var verdict *safety.Verdict
 	n := w.node(name)
-	n.Later(0, func() { cluster.CheckStop(n.Cluster(), safety.Options{}, func(v safety.Verdict) { verdict = &v }) })
+	n.Later(0, func() { n.Cluster().CheckStop(safety.Options{}, func(v safety.Verdict) { verdict = &v }) })
 	w.Run()
 	for end := w.Now + int64(time.Minute); verdict == nil; w.Advance(5 * time.Millisecond) {
 		if w.Now > end {
@@ -44,7 +43,7 @@ func (w *durableWorld) listObstacles(name string) (text string) {
 	n := w.node(name)
 	text = "no result"
 	n.Later(0, func() {
-		cluster.ListObstacles(n.Cluster(), func(all []safety.Finding) { text = safety.Describe(all) })
+		n.Cluster().ListObstacles(func(all []safety.Finding) { text = safety.Describe(all) })
 	})
 	w.Run()
 	return text
@@ -269,7 +268,7 @@ func TestCheckOnAStartingNode(t *testing.T) {
 	n := w.Start("a", 2)
 	w.Restore(n)
 	var obstacles []safety.Finding
-	cluster.CheckStop(n.Cluster(), safety.Options{}, func(v safety.Verdict) { obstacles = v.Obstacles })
+	n.Cluster().CheckStop(safety.Options{}, func(v safety.Verdict) { obstacles = v.Obstacles })
 	if len(obstacles) == 0 {
 		t.Error("the check has found no obstacle")
 	}

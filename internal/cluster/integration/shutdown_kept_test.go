@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/testing/simnode/simtest"
 )
 
@@ -19,10 +18,10 @@ func TestDrainWaitsForASlowReplica(t *testing.T) {
 		w.Hold("a", "b")
 		a.Later(0, func() {
 			a.Cluster().Seal(100 * time.Millisecond)
-			cluster.ExtendSeal(a.Cluster(), timeLeft)
+			a.Cluster().ExtendSeal(timeLeft)
 		})
 		w.Advance(500 * time.Millisecond)
-		if got := cluster.IsCopyingKeptEvents(a.Cluster()); got != wantCopying {
+		if got := a.Cluster().IsCopyingKeptEvents(); got != wantCopying {
 			t.Errorf("with %v left: copying after 500 ms = %v", timeLeft, got)
 		}
 		w.Release("a", "b")

@@ -4,7 +4,7 @@ import "kleeblatt/internal/route/wire"
 
 // EachRequest calls f with each of this node's requests in flight, oldest first. The simulator
 // checks them.
-func EachRequest(m *Mesh, f func(peerName string, kind wire.RequestKind, sentAt int64)) {
+func (m *Mesh) EachRequest(f func(peerName string, kind wire.RequestKind, sentAt int64)) {
 	for i := range m.requests.inFlight {
 		q := &m.requests.inFlight[i]
 		if !q.isCompleted() {

@@ -214,7 +214,7 @@ func (e logEditor) trimToLimits() {
 	for e.exceeds(limits) {
 		i := e.firstInReadOrder()
 		r := &e.records[i]
-		if e.eventCount() <= limits.Events && e.eventBytes()-wire.LimitedBytes(r) <= limits.Bytes && !isRelease(r) {
+		if e.eventCount() <= limits.Events && e.eventBytes()-r.LimitedBytes() <= limits.Bytes && !isRelease(r) {
 			return
 		}
 		e.trimAt(i)

@@ -75,11 +75,6 @@ func appendSection(dst []byte, s topicSection) []byte {
 	return dst
 }
 
-// Append appends the bounds to dst, encoded as a dropSummary without dropped streams.
-//
-// Deprecated: Use [Histories.EncodeBounds], which includes those streams.
-func (b Bounds) Append(dst []byte) []byte { return appendDropSummary(dst, &dropSummary{Bounds: b}) }
-
 func appendDropSummary(dst []byte, m *dropSummary) []byte {
 	dst = appendNumbers(dst, uint64(m.lastTrimmed.timestamp), m.lastTrimmed.id, uint64(m.eventLimit),
 		uint64(m.byteLimit), uint64(m.evictedUpToTimestamp), uint64(m.clearedAt))

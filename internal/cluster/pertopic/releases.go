@@ -23,7 +23,7 @@ func (t *releaseTotals) account(r *wire.HistoryRecord, sign int32) {
 		t.count += sign
 		t.bytes += sign * int32(len(r.Frame))
 	} else {
-		t.bytes += sign * int32(len(r.Frame)-wire.LimitedBytes(r))
+		t.bytes += sign * int32(len(r.Frame)-r.LimitedBytes())
 	}
 }
 

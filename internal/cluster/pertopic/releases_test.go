@@ -23,8 +23,8 @@ func relayedRecord(n, original int, users string) wire.HistoryRecord {
 		Filter: topics.Filter{Has: topics.HasExcludeAuthID, ExcludeAuthID: list, EligibleAuthID: list},
 	}
 	if original != 0 {
-		wire.MarkAsHeldCopy(&f, uint64(original))
-		f = wire.ReleaseFrame(&f)
+		f.MarkAsHeldCopy(uint64(original))
+		f = f.ReleaseFrame()
 	}
 	r.Frame = string(wire.AppendFrame(nil, &f))
 	return r

@@ -29,7 +29,7 @@ func (e logEditor) mayLackTrimmedEvents(trimmed logPosition) bool {
 	for i := range later {
 		if e.releases.count == 0 || !isRelease(&later[i]) {
 			count++
-			bytes += wire.LimitedBytes(&later[i])
+			bytes += later[i].LimitedBytes()
 		}
 	}
 	if count >= e.limits.Events || bytes > e.limits.Bytes {

@@ -43,7 +43,7 @@ func (t RetainedTestament) Affects(e *topics.RetainedEvent) bool {
 }
 
 // RetainedTestaments returns the pending retained testaments of all nodes, in no particular order.
-func RetainedTestaments(d *Directory) (all []RetainedTestament) {
+func (d *Directory) RetainedTestaments() (all []RetainedTestament) {
 	for node := range d.sessionsByNode {
 		for id := range d.sessionsByNode[node].testaments {
 			if t, ok := d.retainedTestament(route.NodeSlot(node), id); ok {

@@ -204,7 +204,7 @@ func (q *metaEventQueue) pop() (item queuedMetaEvent, ok bool) {
 func (d *Directory) isOutdatedTestament(item *queuedMetaEvent) bool {
 	var f wire.Frame
 	return item.testamentFrame != "" && f.Parse(wamp.UnsafeBytes(item.testamentFrame)) == nil &&
-		route.RetainedEventCompetingWith(d.realms.At(item.realmIndex), &f) != nil
+		d.realms.At(item.realmIndex).RetainedEventCompetingWith(&f) != nil
 }
 
 // sessionEventArgs returns the arguments of a join or leave event (advanced/meta_api_sessions.md).

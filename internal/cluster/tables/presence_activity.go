@@ -3,7 +3,7 @@ package tables
 // VisitUserActivity reports the sessions of some users in all realms. It calls visit with 0 for a
 // user who has an open session, and with the id of the last session for one in the grace period.
 // Like Directory.Users, it starts counting the users, so the first calls may miss some.
-func VisitUserActivity(d *Directory, authIDs map[string]bool, visit func(authID string, endedSession uint64)) {
+func (d *Directory) VisitUserActivity(authIDs map[string]bool, visit func(authID string, endedSession uint64)) {
 	for realm := range d.sessionsByRealm {
 		// A realm without users is left alone, so that it can be freed.
 		s := &d.sessionsByRealm[realm]

@@ -67,7 +67,7 @@ func (ex *Explainer) Explain(q *route.Query, subscribers []route.Subscribers) ro
 
 	var call any
 	// Clients may read this result, so it omits the URL.
-	if p := route.FindHTTPProcedure(r, wamp.Exact, q.URI); p != nil {
+	if p := r.FindHTTPProcedure(wamp.Exact, q.URI); p != nil {
 		call = codec.Dict{
 			{Key: "procedure", Value: p.Procedure}, {Key: "match", Value: p.Match.String()},
 			{Key: "why", Value: "it sends the call to an HTTP backend (http_procedures); " +

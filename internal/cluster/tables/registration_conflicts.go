@@ -267,7 +267,7 @@ func (t *Tables) observeClock(node route.NodeSlot, peerTimestamp uint64) {
 		t.wakeAt = 1
 	}
 
-	clock := route.HybridClockOf(t.realms)
+	clock := t.realms.HybridClock()
 	clock.Observe(peerTimestamp)
 	if peerTimestamp <= clock.Latest() {
 		t.hybridClock = max(t.hybridClock, peerTimestamp)

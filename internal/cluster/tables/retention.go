@@ -488,8 +488,12 @@ func (ret *Retention) removeEntry(k *retainedEntry, out []Effect) []Effect {
 // listChange makes the workers check the topic's followers.
 func (ret *Retention) listChange(r *route.Realm, topic string, publication uint64, previous *topics.TopicEvents) {
 	// The topic is cloned, so that the event's memory can be freed.
-	route.AppendRetainedChange(ret.config.Realms,
-		&route.RetainedChange{Realm: r, Topic: strings.Clone(topic), Publication: publication, Previous: previous})
+	ret.config.Realms.AppendRetainedChange(&route.RetainedChange{
+		Realm:       r,
+		Topic:       strings.Clone(topic),
+		Publication: publication,
+		Previous:    previous,
+	})
 }
 
 func (ret *Retention) notifyChanged(r *route.Realm, e *topics.RetainedEvent, element string, isNew bool) {

@@ -123,7 +123,7 @@ func dropTimeOf(r *route.Realm, e *topics.RetainedEvent) int64 {
 // the first call.
 func (ret *Retention) SetWall(wall int64) {
 	ret.wallClockMillis = wall
-	route.SetExpiryTime(ret.config.Realms, wall)
+	ret.config.Realms.SetExpiryTime(wall)
 }
 
 // expiryOrDropTimeOf returns when an event expires or a tombstone is dropped, or 0 for never.

@@ -133,10 +133,9 @@ func (ret *Retention) removeClearedEvents(r *route.Realm, tombstone *topics.Reta
 	return out
 }
 
-// RetentionFits reports whether a node-wide budget of this size would hold the events and the
-// tombstones without its last quarter, which is a reserve. It is not a method, because the exported
-// API reaches Retention.
-func RetentionFits(ret *Retention, budgetBytes int64) bool {
+// Fits reports whether a node-wide budget of this size would hold the events and the
+// tombstones without its last quarter, which is a reserve.
+func (ret *Retention) Fits(budgetBytes int64) bool {
 	unreserved := budgetBytes / 4 * 3
 	return ret.config.Realms.Retained.Used() <= unreserved &&
 		ret.tombstoneUsage.budget.Used() <= unreserved/tombstoneBudgetDivisor

@@ -695,7 +695,7 @@ func (t *Tables) unregister(f *pendingChange, out []Effect) []Effect {
 // advanceHybridClock returns the next value of the hybrid clock, which exceeds all observed values
 // and is at least the wall clock.
 func (t *Tables) advanceHybridClock(now int64) uint64 {
-	t.hybridClock = route.HybridClockOf(t.realms).Next(now)
+	t.hybridClock = t.realms.HybridClock().Next(now)
 	return t.hybridClock
 }
 

@@ -49,11 +49,11 @@ func ReadAdminTokens(file string) ([]AdminToken, error) {
 }
 
 // HasAdminTokens reports whether the configuration has tokens for the admin port.
-func HasAdminTokens(c *Config) bool { return c.AdminTokenFile != "" || c.adminTokens != nil }
+func (c *Config) HasAdminTokens() bool { return c.AdminTokenFile != "" || c.adminTokens != nil }
 
-// AdminTokensOf returns the current tokens for the admin port. If they are in a file, it reads the
+// AdminTokens returns the current tokens for the admin port. If they are in a file, it reads the
 // file again.
-func AdminTokensOf(c *Config) ([]AdminToken, error) {
+func (c *Config) AdminTokens() ([]AdminToken, error) {
 	if c.AdminTokenFile != "" {
 		return ReadAdminTokens(c.AdminTokenFile)
 	}

@@ -104,7 +104,7 @@ func (p *parser) validateRoles() {
 	}
 
 	p.rejectEntriesWithoutRules(needsRules)
-	p.warnOfUnassignedRoles(listed, append(assigned, c.postgres.Role))
+	p.warnOfUnassignedRoles(listed, append(assigned, c.Postgres.Role))
 }
 
 // adviceForMissingRules returns the lines that give a role some, no or all permissions.

@@ -283,12 +283,12 @@ func comparableHTTPProcedures(entries []HTTPProcedure) (out [][]string) {
 	return out
 }
 
-// HasHTTPProcedures reports whether any realm has an entry.
-func HasHTTPProcedures(c *Config) bool { return len(c.httpProcedures) > 0 }
+// HasHTTPProcedures reports whether URLs serve any procedure.
+func (c *Config) HasHTTPProcedures() bool { return len(c.httpProcedures) > 0 }
 
 // HTTPProceduresOf returns the entries of a configured realm. For a template, it includes those
 // that name one of its realms.
-func HTTPProceduresOf(c *Config, realm string) (entries []HTTPProcedure) {
+func (c *Config) HTTPProceduresOf(realm string) (entries []HTTPProcedure) {
 	for _, x := range c.httpProcedures {
 		if r := c.realmFor(x.Realm); r != nil && r.Name == realm {
 			entries = append(entries, x)
@@ -298,7 +298,7 @@ func HTTPProceduresOf(c *Config, realm string) (entries []HTTPProcedure) {
 }
 
 // ServesAuthorizer reports whether an entry matches the authorizer of any role.
-func ServesAuthorizer(c *Config, x *HTTPProcedure) bool {
+func (c *Config) ServesAuthorizer(x *HTTPProcedure) bool {
 	usesEntry := func(r Role) bool {
 		return r.Authorizer != nil && auth.Matches(x.Match, x.Procedure, r.Authorizer.Procedure)
 	}

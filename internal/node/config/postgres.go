@@ -25,9 +25,6 @@ const defaultPostgresPollInterval = 50 * time.Millisecond
 
 var postgresKeys = []string{"url", "realm", "role", "poll_interval"}
 
-// PostgresOf returns the setting postgres.
-func PostgresOf(c *Config) Postgres { return c.postgres }
-
 func (r *yamlReader) readPostgres(at location, n ast.Node) {
 	const usage = "postgres needs the database's URL: postgres: {url: {env: DATABASE_URL}}"
 	if _, ok := n.(ast.MapNode); !ok {
@@ -57,7 +54,7 @@ func (r *yamlReader) readPostgres(at location, n ast.Node) {
 		r.parser.addProblem(at, usage)
 	}
 
-	r.parser.config.postgres = x
+	r.parser.config.Postgres = x
 	r.parser.postgresLocation = at
 }
 
@@ -65,7 +62,7 @@ func (r *yamlReader) readPostgres(at location, n ast.Node) {
 // application may use only one of the two SQL functions.
 func (p *parser) validatePostgres() {
 	c := &p.config
-	x := p.config.postgres
+	x := p.config.Postgres
 	at := p.postgresLocation
 
 	if i := slices.IndexFunc(c.Users, func(u User) bool { return u.AuthID == auth.RelayAuthID }); i >= 0 {

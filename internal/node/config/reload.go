@@ -119,7 +119,7 @@ func (c *Config) newlyUnrestrictedRoles(next *Config) (out []string) {
 		}
 	}
 
-	checkAssignment(next.postgres.Role, c.postgres.Role)
+	checkAssignment(next.Postgres.Role, c.Postgres.Role)
 	checkAssignment(next.Anonymous, c.Anonymous)
 	for _, e := range slices.Concat(c.AnonymousByListener, next.AnonymousByListener) {
 		checkAssignment(next.AnonymousRoleOn(e.Listener), c.AnonymousRoleOn(e.Listener))

@@ -15,7 +15,7 @@ var reloadableFields = []string{
 	"Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA",
 	"ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey",
 	"AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile",
-	"IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "postgres", "adminTokens",
+	"IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "Postgres", "adminTokens",
 	"CallsSaid", "ConnectionsPerAddressSaid",
 }
 
@@ -88,10 +88,10 @@ func (c *Config) ChangedByReload(other *Config) (keys []string) {
 	}
 
 	for key, changed := range map[string]bool{
-		"cert":                c.TLS != nil && other.TLS != nil && !sameTLS(c.TLS, other.TLS),
-		"link_cert":           c.LinkTLS != nil && other.LinkTLS != nil && !sameTLS(c.LinkTLS, other.LinkTLS),
-		httpProceduresKey:     !reflect.DeepEqual(c.httpProcedures, other.httpProcedures),
-		postgresKey:           c.postgres != other.postgres,
+		"cert":            c.TLS != nil && other.TLS != nil && !sameTLS(c.TLS, other.TLS),
+		"link_cert":       c.LinkTLS != nil && other.LinkTLS != nil && !sameTLS(c.LinkTLS, other.LinkTLS),
+		httpProceduresKey: !reflect.DeepEqual(c.httpProcedures, other.httpProcedures),
+		postgresKey:       c.Postgres != other.Postgres,
 		clusterKeyForm(c, other): c.ClusterKey != nil && other.ClusterKey != nil &&
 			(!bytes.Equal(c.ClusterKey, other.ClusterKey) ||
 				!slices.EqualFunc(c.AcceptedKeys, other.AcceptedKeys, bytes.Equal)),

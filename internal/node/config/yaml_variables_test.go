@@ -136,7 +136,7 @@ func TestSecretAndItsFileAreOneSetting(t *testing.T) {
 		"{cluster_key_file: a, identity_file: b, admin_token_file: c}", "cluster_key: {env: KLEEBLATT_CLUSTER_KEY}",
 	} {
 		c, err := parseVariables(t, text, "--gossip", "0.0.0.0:7946")
-		tokens, _ := AdminTokensOf(&c)
+		tokens, _ := c.AdminTokens()
 		if err != nil || string(c.ClusterKey) != firstKey || len(c.AcceptedKeys) != 1 ||
 			string(c.Identity) != firstKey || !tokens[0].ReadOnly {
 			t.Errorf("parsing %q gave %+v (error %v), want the keys, identity and admin token of the variables",

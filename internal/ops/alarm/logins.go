@@ -22,26 +22,16 @@ func (l Logins) AreFailing() bool {
 	return l.FailedAddresses >= failingLoginAddresses && uint64(l.FailedAddresses) >= failuresPerSuccess*l.Succeeded
 }
 
-// AddTo returns the facts with these logins. The field is unexported, because the exported API
-// reaches Facts.
-func (l Logins) AddTo(f Facts) Facts {
-	f.logins = l
-	return f
-}
-
 func detectFailingLogins(f, _ *Facts, found func(condition)) {
-	if l := f.logins; l.AreFailing() {
+	if l := f.Logins; l.AreFailing() {
 		found(condition{text: fmt.Sprintf(
 			"logins from %d addresses have failed, and %d have succeeded. The most frequent cause is %.200q",
 			l.FailedAddresses, l.Succeeded, l.Cause)})
 	}
 }
 
-// RecordLockouts adds the configured users who cannot log in to the facts.
-func RecordLockouts(f *Facts, authIDs []string) { f.lockedOutUsers = authIDs }
-
 func detectLockedOutUsers(f, _ *Facts, found func(condition)) {
-	for _, authID := range f.lockedOutUsers {
+	for _, authID := range f.LockedOutUsers {
 		found(condition{
 			subject: authID,
 			text:    fmt.Sprintf("the logins of user %.200q keep failing, and that user has no session", authID),

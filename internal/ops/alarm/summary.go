@@ -20,7 +20,7 @@ const (
 // Summary describes the cluster in a few short sentences, the most important first. It states only
 // what this node has observed, or what a reachable peer has reported: the state of an unreachable
 // peer and its clients is unknown.
-func Summary(f *Facts, now time.Time) string {
+func (f *Facts) Summary(now time.Time) string {
 	peersByState := map[PeerState]peerGroup{}
 	for _, n := range f.Nodes {
 		if n.State != Left || now.Sub(n.Since) < shutdownMentionDuration {

@@ -12,7 +12,7 @@ import (
 // or "" if none does.
 func describeBackend(realms *route.Realms, realm, procedure string) string {
 	if r := realms.Find([]byte(realm)); r != nil {
-		if entry := route.FindHTTPProcedure(r, wamp.Exact, procedure); entry != nil {
+		if entry := r.FindHTTPProcedure(wamp.Exact, procedure); entry != nil {
 			return entry.Describe()
 		}
 	}

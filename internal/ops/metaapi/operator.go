@@ -174,7 +174,7 @@ func (s *Service) serveEndSession(_ string, body []byte, respond func([]byte, bo
 	}
 
 	e.RunLater(func() {
-		realm, authID, isOpen := worker.UserOfSession(e.Worker(), r.Session)
+		realm, authID, isOpen := e.Worker().UserOfSession(r.Session)
 		e.RunOnClusterLoopAfterProposals(func() {
 			if isOpen {
 				s.cluster.DiscardDecisions(realm, authID, kill)

@@ -72,7 +72,7 @@ func visitProcedures(r *route.Realm, visit func(foundURI)) {
 	for x := range r.Cell.Load().Dealer.All {
 		visit(foundURI{realm: r.Name, uri: x.Procedure, match: x.Match, callees: len(x.Callees)})
 	}
-	for _, p := range route.HTTPProceduresOf(r) {
+	for _, p := range r.CurrentHTTPProcedures() {
 		visit(foundURI{realm: r.Name, uri: p.Procedure, match: p.Match})
 	}
 }

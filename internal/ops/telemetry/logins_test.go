@@ -36,8 +36,8 @@ func TestFailingLoginsRaiseAnAlarm(t *testing.T) {
 		run := func(seconds, failures int) string {
 			for range seconds {
 				now = now.Add(time.Second)
-				alarms.Update(log.LoginFailures.Summarize(now,
-					uint64(succeeded)).AddTo(alarm.Facts{Name: "n1", Now: now}))
+				logins := log.LoginFailures.Summarize(now, uint64(succeeded))
+				alarms.Update(alarm.Facts{Name: "n1", Now: now, Logins: logins})
 				succeeded += c.successes
 				for range failures {
 					address := failed % c.addresses

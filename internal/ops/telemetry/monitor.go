@@ -135,8 +135,9 @@ func (m *Monitor) sampleTimeline(s *Sample) {
 
 // checkAlarms evaluates the alarms, and logs those that begin or end.
 func (m *Monitor) checkAlarms(s *Sample) {
-	f := m.LoginFailures.Summarize(s.At, s.successfulLogins()).AddTo(s.Facts())
-	alarm.RecordLockouts(&f, m.Lockouts.check(s.At))
+	f := s.Facts()
+	f.Logins = m.LoginFailures.Summarize(s.At, s.successfulLogins())
+	f.LockedOutUsers = m.Lockouts.check(s.At)
 	f.HasLostAddress = m.ownAddress.check(s.At, s.Advertised, net.InterfaceAddrs)
 	f.Stalls, f.StalledFor = m.stalls.summarize(s.At)
 	if limit := MemoryLimit(); limit > 0 {
@@ -194,7 +195,7 @@ func (m *Monitor) Alarms() (summary string, alarms []alarm.Alarm) {
 	if m.lastFacts.Name == "" {
 		return "The node is starting.", nil
 	}
-	return alarm.Summary(&m.lastFacts, time.Now()), m.alarms.Alarms()
+	return m.lastFacts.Summary(time.Now()), m.alarms.Alarms()
 }
 
 // LastCheck returns the result of the latest alarm check, for the status page.

@@ -63,11 +63,6 @@ func (h *History) MaxBodyBytes(topic string) int {
 // themselves are immutable.
 func (h *History) Events() []*HistoryEvent { return h.events }
 
-// Resume does nothing.
-//
-// Deprecated: The order of events follows from [HistoryEvent.Date].
-func (h *History) Resume() {}
-
 // Add inserts e by its date, or appends it if it has none. It does nothing if e is too large, or
 // the history already contains its publication ID. The history takes ownership of e.
 func (h *History) Add(e *HistoryEvent) {

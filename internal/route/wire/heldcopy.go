@@ -19,7 +19,7 @@ const isHeldCopy topics.Lists = 1 << 6
 
 // MarkAsHeldCopy makes f the held copy of the publication of its x_once stream whose
 // OnceStreamPosition.N is n.
-func MarkAsHeldCopy(f *Frame, n uint64) {
+func (f *Frame) MarkAsHeldCopy(n uint64) {
 	f.Filter = topics.Filter{
 		Has:            isHeldCopy | topics.HasEligibleAuthID,
 		Exclude:        []uint64{n},
@@ -58,7 +58,7 @@ func temporaryBytes(frame string) int {
 }
 
 // LimitedBytes returns the part of a record's size that counts towards its history's limit.
-func LimitedBytes(r *HistoryRecord) int {
+func (r *HistoryRecord) LimitedBytes() int {
 	if r.Key.Stream == 0 { // the relay publishes with x_once
 		return len(r.Frame)
 	}
@@ -73,17 +73,17 @@ type Release struct {
 }
 
 // IsHeldCopy reports whether f is a held copy, or the result of ReleaseFrame.
-func IsHeldCopy(f *Frame) bool { return f.Filter.Has&isHeldCopy != 0 && len(f.Filter.Exclude) == 1 }
+func (f *Frame) IsHeldCopy() bool { return f.Filter.Has&isHeldCopy != 0 && len(f.Filter.Exclude) == 1 }
 
-// ReleaseOf returns the release that a held copy implies.
-func ReleaseOf(f *Frame) Release {
+// ImpliedRelease returns the release that a held copy implies.
+func (f *Frame) ImpliedRelease() Release {
 	return Release{PublicationKey{f.Once.Stream, f.Filter.Exclude[0]}, f.Filter.EligibleAuthID}
 }
 
 // OriginalKey returns the key under which a history stores a publication or its held copy.
-func OriginalKey(f *Frame) PublicationKey {
-	if IsHeldCopy(f) {
-		return ReleaseOf(f).UpTo
+func (f *Frame) OriginalKey() PublicationKey {
+	if f.IsHeldCopy() {
+		return f.ImpliedRelease().UpTo
 	}
 	return f.Key()
 }
@@ -93,7 +93,7 @@ func (r Release) Covers(k PublicationKey) bool { return k.Stream == r.UpTo.Strea
 
 // ReleaseFrame returns the form in which a history with per_topic records a held copy. It has no
 // payload and admits no role, so that older nodes return it to no reader.
-func ReleaseFrame(f *Frame) Frame {
+func (f *Frame) ReleaseFrame() Frame {
 	release := *f
 	release.Payload = codec.Payload{}
 	release.Filter.Has |= topics.HasEligibleAuthRole
@@ -108,10 +108,10 @@ func ParseRelease(r *HistoryRecord) (Release, bool) {
 	}
 
 	var f Frame
-	if f.Parse(wamp.UnsafeBytes(r.Frame)) != nil || !IsHeldCopy(&f) {
+	if f.Parse(wamp.UnsafeBytes(r.Frame)) != nil || !f.IsHeldCopy() {
 		return Release{}, false
 	}
-	return ReleaseOf(&f), true
+	return f.ImpliedRelease(), true
 }
 
 // LiftExclusion returns an encoded publication that no longer excludes the users for whom

@@ -94,7 +94,7 @@ func (d *database) classify(records []durable.Record) (freeing, urgent, others [
 				continue
 			case c.growthBytes < 0:
 				freeing = append(freeing, c)
-			case durable.IsUrgent(r):
+			case r.IsUrgent():
 				urgent = append(urgent, c)
 			default:
 				others = append(others, c)

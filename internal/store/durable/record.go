@@ -13,10 +13,6 @@ import (
 // encoding, so a change that they would misread needs a new number.
 const FormatVersion = 1
 
-// Record is an entry of the storage. Its key consists of a Kind, the length of the realm's name in
-// two bytes, that name, and an id. Integers are big-endian.
-type Record = StoredRecord
-
 // RecordKind is the type of a record. It determines the format of the record's id and value.
 type RecordKind byte
 
@@ -160,7 +156,7 @@ func ParseTopicBounds(value string) (topic, bounds string) {
 
 // IsUrgent reports whether a record comes first when space is short: a tombstone, a revocation, or
 // metadata, which includes the bounds of a cleared history.
-func IsUrgent(r Record) bool {
+func (r Record) IsUrgent() bool {
 	kind, _, _ := ParseKey(r.Key)
 	if kind != KindRetained {
 		return (kind == KindClock && !IsTestament(r.Key)) || kind == KindRevocation

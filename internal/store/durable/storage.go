@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// StoredRecord is one entry of a Storage. Package durable defines the keys and values.
-type StoredRecord struct {
+// Record is an entry of a Storage. Its key consists of a Kind, the length of the realm's name in
+// two bytes, that name, and an id. Integers are big-endian.
+type Record struct {
 	Key   string
 	Value string // in a commit, "" deletes the key
 }
@@ -18,15 +19,15 @@ type Storage interface {
 	// Load calls each for every intact record, in the order of the keys. It is the first call.
 	// After an error, some or all records are missing, and the next write must be Replace. After
 	// ErrStorageUnreadable, all writes fail.
-	Load(each func(StoredRecord)) error
+	Load(each func(Record)) error
 	// Commit applies changes, which are sorted by key, atomically and durably. If space is short,
 	// it may apply them in several steps, deletions first, and fail after some. After an error it
 	// may be retried, unless that is ErrStorageDamaged.
-	Commit(changes []StoredRecord) error
+	Commit(changes []Record) error
 	// Replace atomically replaces all content by records, which are sorted by key. With setAside,
 	// it preserves the previous content for the operator. If space is short, it may work in steps
 	// like Commit.
-	Replace(records []StoredRecord, setAside bool) error
+	Replace(records []Record, setAside bool) error
 	// Size returns the bytes that the storage occupies.
 	Size() int64
 }
@@ -67,7 +68,7 @@ func (m *MemoryStorage) Clone() *MemoryStorage {
 }
 
 // SimulateDamage deletes the records for which lost returns true, and sets Damaged.
-func (m *MemoryStorage) SimulateDamage(lost func(StoredRecord) bool) {
+func (m *MemoryStorage) SimulateDamage(lost func(Record) bool) {
 	for _, r := range m.Records() {
 		if lost(r) {
 			delete(m.records, r.Key)
@@ -77,16 +78,16 @@ func (m *MemoryStorage) SimulateDamage(lost func(StoredRecord) bool) {
 }
 
 // Records returns the committed records, sorted by key.
-func (m *MemoryStorage) Records() []StoredRecord {
-	records := make([]StoredRecord, 0, len(m.records))
+func (m *MemoryStorage) Records() []Record {
+	records := make([]Record, 0, len(m.records))
 	for _, key := range slices.Sorted(maps.Keys(m.records)) {
-		records = append(records, StoredRecord{key, m.records[key]})
+		records = append(records, Record{key, m.records[key]})
 	}
 	return records
 }
 
 // Load implements Storage.
-func (m *MemoryStorage) Load(each func(StoredRecord)) error {
+func (m *MemoryStorage) Load(each func(Record)) error {
 	if errors.Is(m.Err, ErrStorageUnreadable) {
 		return m.Err
 	}
@@ -101,7 +102,7 @@ func (m *MemoryStorage) Load(each func(StoredRecord)) error {
 }
 
 // Commit implements Storage.
-func (m *MemoryStorage) Commit(changes []StoredRecord) error {
+func (m *MemoryStorage) Commit(changes []Record) error {
 	switch {
 	case m.Err != nil:
 		return m.Err
@@ -122,7 +123,7 @@ func (m *MemoryStorage) Commit(changes []StoredRecord) error {
 }
 
 // Replace implements Storage.
-func (m *MemoryStorage) Replace(records []StoredRecord, setAside bool) error {
+func (m *MemoryStorage) Replace(records []Record, setAside bool) error {
 	if m.Err != nil {
 		return m.Err
 	}

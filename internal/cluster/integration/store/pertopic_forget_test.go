@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/store/durable"
@@ -90,7 +91,9 @@ func (w *world) reloadHistories(n *simtest.Node, h route.TopicHistories) {
 
 func (w *world) reasonNotToStop(n *simtest.Node) string {
 	var reason *string
-	n.Later(0, func() { n.Cluster().CheckSafeToStop(func(s string) { reason = &s }) })
+	n.Later(0, func() {
+		n.Cluster().CheckStop(safety.Options{}, func(v safety.Verdict) { reason = new(v.String()) })
+	})
 	w.Run()
 	w.until("the check has finished", func() bool { return reason != nil })
 	return *reason

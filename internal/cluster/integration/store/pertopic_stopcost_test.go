@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/safety"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/testing/simnode"
@@ -22,7 +21,7 @@ func (w *world) wait(o safety.Options) (verdict safety.Verdict) {
 		n := w.live[0]
 		isDone := false
 		n.Later(0, func() {
-			cluster.CheckStop(n.Cluster(), o, func(v safety.Verdict) {
+			n.Cluster().CheckStop(o, func(v safety.Verdict) {
 				verdict = v
 				isDone = true
 			})
