@@ -8,14 +8,15 @@ import (
 // stores the contiguous dots of each incarnation as one counter (the version vector), and holds
 // dots that follow a gap separately until the gap is filled. The zero value is an empty context.
 type Context struct {
-	versionVector map[Life]uint64 // for each incarnation, the counter up to which all changes (dots) have been seen
+	// for each incarnation, the counter up to which all changes (dots) have been seen
+	versionVector map[Incarnation]uint64
 	// the changes (dots) that arrived out of order, which the version vector does not cover yet
 	outOfOrderDots map[Dot]struct{}
 }
 
 // Contains reports whether the change that d identifies has been seen.
 func (c *Context) Contains(d Dot) bool {
-	if d.Counter <= c.versionVector[d.Life] {
+	if d.Counter <= c.versionVector[d.Incarnation] {
 		return d.Counter != 0
 	}
 	_, ok := c.outOfOrderDots[d]
@@ -24,7 +25,7 @@ func (c *Context) Contains(d Dot) bool {
 
 // Next allocates the identifier (dot) of the next change by incarnation l, records it as seen, and
 // returns it. Only the node that runs as l may call Next.
-func (c *Context) Next(l Life) Dot {
+func (c *Context) Next(l Incarnation) Dot {
 	d := Dot{l, c.versionVector[l] + 1}
 	c.Add(d)
 	return d
@@ -41,13 +42,13 @@ func (c *Context) Add(d Dot) {
 		c.outOfOrderDots = map[Dot]struct{}{}
 	}
 	c.outOfOrderDots[d] = struct{}{}
-	c.advanceVersionVector(d.Life)
+	c.advanceVersionVector(d.Incarnation)
 }
 
 // Merge adds to c all change identifiers (dots) that o has seen.
 func (c *Context) Merge(o *Context) {
 	if len(o.versionVector) > 0 && c.versionVector == nil {
-		c.versionVector = map[Life]uint64{}
+		c.versionVector = map[Incarnation]uint64{}
 	}
 	for l, n := range o.versionVector {
 		c.versionVector[l] = max(c.versionVector[l], n)
@@ -59,7 +60,7 @@ func (c *Context) Merge(o *Context) {
 
 	// Discard the out-of-order change identifiers (dots) that the merged version vector now covers.
 	for d := range c.outOfOrderDots {
-		if d.Counter <= c.versionVector[d.Life] {
+		if d.Counter <= c.versionVector[d.Incarnation] {
 			delete(c.outOfOrderDots, d)
 		}
 	}
@@ -71,7 +72,7 @@ func (c *Context) Merge(o *Context) {
 
 // advanceVersionVector advances the version vector of incarnation l over the changes that arrived
 // out of order and are now contiguous with it. It deletes those changes from outOfOrderDots.
-func (c *Context) advanceVersionVector(l Life) {
+func (c *Context) advanceVersionVector(l Incarnation) {
 	for {
 		d := Dot{l, c.versionVector[l] + 1}
 		if _, ok := c.outOfOrderDots[d]; !ok {
@@ -80,7 +81,7 @@ func (c *Context) advanceVersionVector(l Life) {
 		delete(c.outOfOrderDots, d)
 
 		if c.versionVector == nil {
-			c.versionVector = map[Life]uint64{}
+			c.versionVector = map[Incarnation]uint64{}
 		}
 		c.versionVector[l] = d.Counter
 	}

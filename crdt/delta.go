@@ -18,9 +18,9 @@ var ErrWire = errors.New("crdt: malformed encoding")
 // Delta is a contiguous range of changes to a [Part]. Ops holds the changes with the versions
 // From+1 through To().
 type Delta struct {
-	Life Life // the incarnation of the node that made the changes
-	From uint64
-	Ops  []Op
+	Incarnation Incarnation // the incarnation of the node that made the changes
+	From        uint64
+	Ops         []Op
 }
 
 // To returns the version of a [Part] after d has been applied.
@@ -32,29 +32,30 @@ func maxEncodedOpBytes(op Op) int { return len(op.Element) + 6 }
 // maxEncodedEntryBytes returns an upper bound on the encoded size of an entry.
 func maxEncodedEntryBytes(e Entry) int { return len(e.Element) + 14 }
 
-// AppendLife appends the encoding of l to dst: the epoch and the nonce as MessagePack integers.
-func AppendLife(dst []byte, l Life) []byte {
+// AppendIncarnation appends the encoding of l to dst: the epoch and the nonce as MessagePack
+// integers.
+func AppendIncarnation(dst []byte, l Incarnation) []byte {
 	dst = msgp.AppendUint64(dst, l.Epoch)
 	return msgp.AppendUint64(dst, l.Nonce)
 }
 
-// ReadLife decodes a Life from the start of b and returns the remaining bytes.
-func ReadLife(b []byte) (l Life, rest []byte, err error) {
+// ReadIncarnation decodes an Incarnation from the start of b and returns the remaining bytes.
+func ReadIncarnation(b []byte) (l Incarnation, rest []byte, err error) {
 	l.Epoch, b, err = readUint(b)
 	if err != nil {
-		return Life{}, nil, err
+		return Incarnation{}, nil, err
 	}
 	l.Nonce, b, err = readUint(b)
 	if err != nil {
-		return Life{}, nil, err
+		return Incarnation{}, nil, err
 	}
 	return l, b, nil
 }
 
-// AppendDelta appends the MessagePack encoding of d to dst: Life, From and an array of elements. An
-// added element is encoded as a string and a removed element as a binary value.
+// AppendDelta appends the MessagePack encoding of d to dst: Incarnation, From and an array of
+// elements. An added element is encoded as a string and a removed element as a binary value.
 func AppendDelta(dst []byte, d *Delta) []byte {
-	dst = AppendLife(dst, d.Life)
+	dst = AppendIncarnation(dst, d.Incarnation)
 	dst = msgp.AppendUint64(dst, d.From)
 
 	dst = msgp.AppendArrayHeader(dst, uint32(len(d.Ops)))
@@ -72,7 +73,7 @@ func AppendDelta(dst []byte, d *Delta) []byte {
 // ReadDelta decodes a delta from the start of b and returns the remaining bytes. The elements do
 // not alias b. It returns [ErrWire] if the input is malformed.
 func ReadDelta(b []byte) (d Delta, rest []byte, err error) {
-	d.Life, b, err = ReadLife(b)
+	d.Incarnation, b, err = ReadIncarnation(b)
 	if err != nil {
 		return Delta{}, nil, err
 	}

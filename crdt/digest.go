@@ -8,10 +8,10 @@ import (
 // Head summarizes a replica of one node's set ([Part]) by its incarnation, version and hash. Owner
 // is the name of the node that writes the set.
 type Head struct {
-	Owner   string
-	Life    Life // the owner's incarnation
-	Version uint64
-	Hash    Hash
+	Owner       string
+	Incarnation Incarnation // the owner's incarnation
+	Version     uint64
+	Hash        Hash
 }
 
 // Digest summarizes all sets that a node holds. It is sorted by Owner and has at most one [Head]
@@ -25,8 +25,8 @@ func (d Digest) Root(scratch []byte) Hash {
 	for _, h := range d {
 		b = binary.AppendUvarint(b, uint64(len(h.Owner)))
 		b = append(b, h.Owner...)
-		b = binary.BigEndian.AppendUint64(b, h.Life.Epoch)
-		b = binary.BigEndian.AppendUint64(b, h.Life.Nonce)
+		b = binary.BigEndian.AppendUint64(b, h.Incarnation.Epoch)
+		b = binary.BigEndian.AppendUint64(b, h.Incarnation.Nonce)
 		b = binary.BigEndian.AppendUint64(b, h.Version)
 		b = append(b, h.Hash[:]...)
 	}

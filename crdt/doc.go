@@ -18,8 +18,8 @@
 //
 // # OR-Sets
 //
-// A [Dot] identifies one change by the incarnation of the node that made it (a [Life]) and a
-// counter. The optimized OR-Set, [ORSet], stores the dots of the surviving adds of each element,
+// A [Dot] identifies one change by the incarnation of the node that made it (an [Incarnation]) and
+// a counter. The optimized OR-Set, [ORSet], stores the dots of the surviving adds of each element,
 // and a causal [Context] of all dots that it has seen. In a merge, a dot that the other side has
 // seen but does not hold was removed there, and a dot that it has not seen is new. Removals
 // therefore need no tombstones, and an add wins over a concurrent remove.

@@ -8,12 +8,12 @@ import (
 
 // This example replicates a node's OR-Set to another node.
 func Example() {
-	own := crdt.NewPart(crdt.Life{Epoch: 1, Nonce: 42})
+	own := crdt.NewPart(crdt.Incarnation{Epoch: 1, Nonce: 42})
 	_, _ = own.Add("com.example.a")
 	_, _ = own.Add("com.example.b")
 	own.Remove("com.example.a")
 
-	far := crdt.NewPart(own.Life())
+	far := crdt.NewPart(own.Incarnation())
 	delta, _ := own.Delta(far.Version(), 64<<10)
 	changes, _ := far.Apply(&delta, nil)
 

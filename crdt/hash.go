@@ -48,7 +48,7 @@ func (h Hash) minus(o Hash) Hash {
 // entryHash returns the hash of one entry, and the scratch buffer for reuse. The incarnation and
 // counter are encoded with a fixed size ahead of the element, so different entries never produce
 // the same hash input.
-func entryHash(incarnation Life, counter uint64, element string, scratch []byte) (Hash, []byte) {
+func entryHash(incarnation Incarnation, counter uint64, element string, scratch []byte) (Hash, []byte) {
 	b := binary.BigEndian.AppendUint64(scratch[:0], incarnation.Epoch)
 	b = binary.BigEndian.AppendUint64(b, incarnation.Nonce)
 	b = binary.BigEndian.AppendUint64(b, counter)

@@ -20,7 +20,7 @@ type ORSet struct {
 
 // Add adds the element e as a change by incarnation l, which must be the caller's own, and returns
 // the delta. The new addition replaces all earlier additions of e that s has seen.
-func (s *ORSet) Add(l Life, e string) (delta ORSet) {
+func (s *ORSet) Add(l Incarnation, e string) (delta ORSet) {
 	d := s.causalContext.Next(l)
 	for _, old := range s.dotsByElement[e] {
 		delta.causalContext.Add(old)

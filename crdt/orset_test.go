@@ -52,7 +52,7 @@ func (ts *tombstones) elements() []string {
 
 // replica is one replica with its reference model and the deltas that it has made.
 type replica struct {
-	incarnation Life
+	incarnation Incarnation
 	set         ORSet
 	twin        *tombstones
 	deltas      []ORSet
@@ -61,7 +61,7 @@ type replica struct {
 func newReplicas(n int) []*replica {
 	all := make([]*replica, n)
 	for i := range all {
-		all[i] = &replica{incarnation: Life{1, uint64(i + 1)}, twin: newTombstones()}
+		all[i] = &replica{incarnation: Incarnation{1, uint64(i + 1)}, twin: newTombstones()}
 	}
 	return all
 }
@@ -171,8 +171,8 @@ func TestF2bORSetDeltas(t *testing.T) {
 }
 
 func TestORSetAddWins(t *testing.T) {
-	a := Life{1, 1}
-	b := Life{1, 2}
+	a := Incarnation{1, 1}
+	b := Incarnation{1, 2}
 	var x, y ORSet
 	x.Add(a, "t")
 	y.Merge(&x)
@@ -203,7 +203,7 @@ func TestContextCompact(t *testing.T) {
 		var dots []Dot
 		for l := range 2 {
 			for n := range 8 {
-				dots = append(dots, Dot{Life{1, uint64(l)}, uint64(n + 1)})
+				dots = append(dots, Dot{Incarnation{1, uint64(l)}, uint64(n + 1)})
 			}
 		}
 		dots = rapid.Permutation(dots).Draw(t, "order")
@@ -227,7 +227,7 @@ func TestContextCompact(t *testing.T) {
 		if len(c.outOfOrderDots) != 0 {
 			t.Fatalf("the merged context has the out-of-order dots %v, want none", c.outOfOrderDots)
 		}
-		for _, writer := range []Life{{1, 0}, {1, 1}} {
+		for _, writer := range []Incarnation{{1, 0}, {1, 1}} {
 			if got := c.versionVector[writer]; got != 8 {
 				t.Fatalf("the merged context has version %v of %v, want 8", got, writer)
 			}
@@ -236,7 +236,7 @@ func TestContextCompact(t *testing.T) {
 }
 
 func TestIncarnationOrder(t *testing.T) {
-	incarnations := []Life{{}, {1, 2}, {1, 3}, {2, 1}}
+	incarnations := []Incarnation{{}, {1, 2}, {1, 3}, {2, 1}}
 	for i, l := range incarnations {
 		for j, o := range incarnations {
 			if l.Less(o) != (i < j) {
@@ -252,7 +252,7 @@ func TestIncarnationOrder(t *testing.T) {
 		t.Errorf("the incarnation %v is reported as zero", incarnations[1])
 	}
 
-	if got := (Life{7, 255}).String(); got != "7.ff" {
+	if got := (Incarnation{7, 255}).String(); got != "7.ff" {
 		t.Errorf("the incarnation is formatted as %q, want 7.ff", got)
 	}
 }

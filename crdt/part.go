@@ -20,8 +20,8 @@ var (
 	ErrElementSize = errors.New("crdt: element too long")
 	// ErrFull means that the set already has EntriesMax entries.
 	ErrFull = errors.New("crdt: the part is full")
-	// ErrLife means that the delta and the set belong to different incarnations.
-	ErrLife = errors.New("crdt: delta belongs to a different incarnation")
+	// ErrIncarnation means that the delta and the set belong to different incarnations.
+	ErrIncarnation = errors.New("crdt: delta belongs to a different incarnation")
 	// ErrGap means that the delta starts after the set's version. The changes in between must be
 	// applied first.
 	ErrGap = errors.New("crdt: delta starts after the part's version")
@@ -49,7 +49,7 @@ type Op struct {
 // takes the size of its element, plus 24 bytes. Adding or removing an entry takes constant time,
 // even when the set's hash table grows or shrinks.
 type Part struct {
-	incarnation  Life
+	incarnation  Incarnation
 	version      uint64 // all changes with counters ≤ version have been applied
 	hash         Hash   // the checksum of all entries
 	entries      entryTable
@@ -59,12 +59,12 @@ type Part struct {
 }
 
 // NewPart returns an empty set for the incarnation l, at version 0.
-func NewPart(l Life) *Part {
+func NewPart(l Incarnation) *Part {
 	return &Part{incarnation: l, entries: newEntryTable(l)}
 }
 
-// Life returns the incarnation that writes the set.
-func (p *Part) Life() Life { return p.incarnation }
+// Incarnation returns the incarnation that writes the set.
+func (p *Part) Incarnation() Incarnation { return p.incarnation }
 
 // Version returns the counter of the latest change.
 func (p *Part) Version() uint64 { return p.version }
@@ -126,11 +126,11 @@ func (p *Part) Remove(e string) bool {
 
 // Apply applies the delta d to a replica, skipping the operations that the replica already has. It
 // appends the operations that modified the set, in order, to the changes slice and returns that
-// slice. If it returns [ErrLife], [ErrGap] or [ErrFull], the set is unchanged.
+// slice. If it returns [ErrIncarnation], [ErrGap] or [ErrFull], the set is unchanged.
 func (p *Part) Apply(d *Delta, changes []Op) ([]Op, error) {
 	switch {
-	case d.Life != p.incarnation:
-		return changes, ErrLife
+	case d.Incarnation != p.incarnation:
+		return changes, ErrIncarnation
 	case d.From > p.version:
 		return changes, ErrGap
 	case d.To() <= p.version:
@@ -220,7 +220,7 @@ func (p *Part) Delta(from uint64, maxBytes int) (Delta, bool) {
 		return Delta{}, false
 	}
 
-	d := Delta{Life: p.incarnation, From: from, Ops: make([]Op, 0, min(p.version-from, maxInitialDeltaCapacity))}
+	d := Delta{Incarnation: p.incarnation, From: from, Ops: make([]Op, 0, min(p.version-from, maxInitialDeltaCapacity))}
 	size := 0
 	for i := p.log.len() - int(p.version-from); i < p.log.len() && len(d.Ops) < DeltaOpsMax; i++ {
 		op := p.log.opAt(i)

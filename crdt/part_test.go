@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var testIncarnation = Life{5, 77}
+var testIncarnation = Incarnation{5, 77}
 
 func contents(p *Part) map[string]uint64 {
 	m := map[string]uint64{}
@@ -155,8 +155,8 @@ func pull(t *rapid.T, to, from *Part, maxBytes int) {
 		if len(rest) != 0 {
 			t.Fatalf("decoding a delta left %v bytes, want none", len(rest))
 		}
-		if read.Life != delta.Life {
-			t.Fatalf("the decoded delta has the incarnation %v, want %v", read.Life, delta.Life)
+		if read.Incarnation != delta.Incarnation {
+			t.Fatalf("the decoded delta has the incarnation %v, want %v", read.Incarnation, delta.Incarnation)
 		}
 		if read.From != delta.From {
 			t.Fatalf("the decoded delta begins at version %v, want %v", read.From, delta.From)
@@ -226,7 +226,7 @@ func TestHashOrder(t *testing.T) {
 
 func TestHashDistinguishesSets(t *testing.T) {
 	seen := map[Hash]string{}
-	for _, l := range []Life{{1, 2}, {2, 1}} {
+	for _, l := range []Incarnation{{1, 2}, {2, 1}} {
 		for counter := range uint64(3) {
 			for _, e := range []string{"", "a", "ab", "b"} {
 				h, _ := entryHash(l, counter, e, nil)
@@ -249,7 +249,7 @@ func TestHashDistinguishesSets(t *testing.T) {
 
 	roots := map[Hash]bool{}
 	for _, d := range []Digest{
-		nil, {{Owner: "a"}}, {{Owner: "b"}}, {{Owner: "a", Version: 1}}, {{Owner: "a", Life: Life{1, 0}}},
+		nil, {{Owner: "a"}}, {{Owner: "b"}}, {{Owner: "a", Version: 1}}, {{Owner: "a", Incarnation: Incarnation{1, 0}}},
 		{{Owner: "a", Hash: Hash{1}}}, {{Owner: "a"}, {Owner: "b"}},
 	} {
 		if r := d.Root(nil); roots[r] {
@@ -262,10 +262,10 @@ func TestHashDistinguishesSets(t *testing.T) {
 
 func TestApplyRefuses(t *testing.T) {
 	p := NewPart(testIncarnation)
-	if _, err := p.Apply(&Delta{Life: Life{5, 78}, Ops: []Op{{"a", true}}}, nil); err != ErrLife {
-		t.Errorf("applying a delta of another incarnation returned %v, want %v", err, ErrLife)
+	if _, err := p.Apply(&Delta{Incarnation: Incarnation{5, 78}, Ops: []Op{{"a", true}}}, nil); err != ErrIncarnation {
+		t.Errorf("applying a delta of another incarnation returned %v, want %v", err, ErrIncarnation)
 	}
-	if _, err := p.Apply(&Delta{Life: testIncarnation, From: 1, Ops: []Op{{"a", true}}}, nil); err != ErrGap {
+	if _, err := p.Apply(&Delta{Incarnation: testIncarnation, From: 1, Ops: []Op{{"a", true}}}, nil); err != ErrGap {
 		t.Errorf("applying a delta after a gap returned %v, want %v", err, ErrGap)
 	}
 	if _, err := p.Add(strings.Repeat("x", ElementBytesMax+1)); err != ErrElementSize {
@@ -281,8 +281,8 @@ func TestApplyRefuses(t *testing.T) {
 
 	// Adding a present element or removing an absent one only advances the version.
 	changes, err := p.Apply(&Delta{
-		Life: testIncarnation,
-		Ops:  []Op{{"b", false}, {"a", true}, {"a", true}, {"a", false}, {"a", false}},
+		Incarnation: testIncarnation,
+		Ops:         []Op{{"b", false}, {"a", true}, {"a", true}, {"a", false}, {"a", false}},
 	}, nil)
 	if err != nil {
 		t.Errorf("applying redundant operations failed: %v", err)
@@ -301,7 +301,7 @@ func TestApplySkipsOnlyKnownChanges(t *testing.T) {
 	ops := []Op{{"a", true}, {"a", false}, {"b", true}}
 
 	for i := range ops {
-		changes, err := p.Apply(&Delta{Life: testIncarnation, Ops: ops[:i+1]}, nil)
+		changes, err := p.Apply(&Delta{Incarnation: testIncarnation, Ops: ops[:i+1]}, nil)
 		if err != nil {
 			t.Errorf("applying the delta %v failed: %v", ops[:i+1], err)
 		}
@@ -458,7 +458,7 @@ func TestSnapshot(t *testing.T) {
 	snapshot := own.Snapshot()
 	want := contents(own)
 
-	builder := NewBuilder(snapshot.Life(), snapshot.Version(), snapshot.Hash(), snapshot.Len())
+	builder := NewBuilder(snapshot.Incarnation(), snapshot.Version(), snapshot.Hash(), snapshot.Len())
 	var wire []byte
 	for i := 0; !builder.Complete(); i++ {
 		own.Remove(elementName(i))
@@ -507,7 +507,7 @@ func TestSnapshot(t *testing.T) {
 }
 
 func FuzzReadDelta(f *testing.F) {
-	f.Add(AppendDelta(nil, &Delta{Life: testIncarnation, From: 3, Ops: []Op{{"a", true}, {"", false}}}))
+	f.Add(AppendDelta(nil, &Delta{Incarnation: testIncarnation, From: 3, Ops: []Op{{"a", true}, {"", false}}}))
 	f.Add(AppendDelta(nil, &Delta{}))
 	f.Add([]byte{1, 2, 3, 0xdd, 0xff, 0xff, 0xff, 0xff})
 
@@ -534,7 +534,7 @@ func FuzzReadDelta(f *testing.F) {
 			t.Fatalf("the re-encoded delta has the operations %v, want %v", again.Ops, d.Ops)
 		}
 
-		p := NewPart(d.Life)
+		p := NewPart(d.Incarnation)
 		_, _ = p.Add("a")
 		_, _ = p.Apply(&d, nil)
 		check(t, p)
@@ -566,7 +566,7 @@ func FuzzReadEntries(f *testing.F) {
 }
 
 func TestReadTruncated(t *testing.T) {
-	d := AppendDelta(nil, &Delta{Life: testIncarnation, From: 300, Ops: []Op{{"abc", true}, {"abc", false}}})
+	d := AppendDelta(nil, &Delta{Incarnation: testIncarnation, From: 300, Ops: []Op{{"abc", true}, {"abc", false}}})
 	e := AppendEntries(nil, []Entry{{"abc", 700}})
 
 	for i := range d {

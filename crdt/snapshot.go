@@ -3,7 +3,7 @@ package crdt
 // Snapshot is an immutable copy of a set ([Part]) at one version. The set may change while the
 // snapshot is read. The zero Snapshot is empty.
 type Snapshot struct {
-	incarnation Life
+	incarnation Incarnation
 	version     uint64
 	hash        Hash
 	entries     entryTable
@@ -16,8 +16,8 @@ func (p *Part) Snapshot() *Snapshot {
 	return &Snapshot{p.incarnation, p.version, p.hash, p.entries.copyOnWriteSnapshot()}
 }
 
-// Life returns the incarnation that writes the set.
-func (s *Snapshot) Life() Life { return s.incarnation }
+// Incarnation returns the incarnation that writes the set.
+func (s *Snapshot) Incarnation() Incarnation { return s.incarnation }
 
 // Version returns the set's version at the time of the snapshot.
 func (s *Snapshot) Version() uint64 { return s.version }
@@ -66,7 +66,7 @@ type Builder struct {
 
 // NewBuilder returns a builder for a snapshot with the given incarnation, version, hash and number
 // of entries.
-func NewBuilder(l Life, version uint64, h Hash, total int) *Builder {
+func NewBuilder(l Incarnation, version uint64, h Hash, total int) *Builder {
 	p := NewPart(l)
 	p.version = version
 	return &Builder{p, h, total}

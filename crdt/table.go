@@ -33,7 +33,7 @@ type slotPage struct {
 
 // newEntryTable returns an empty table whose hash key is derived from the incarnation l. The
 // incarnation's nonce is random, so a client cannot choose elements that collide.
-func newEntryTable(l Life) entryTable {
+func newEntryTable(l Incarnation) entryTable {
 	return entryTable{
 		hashKey: [2]uint64{
 			multiplyAndMix(l.Nonce^0x9e3779b97f4a7c15, 0xd1b54a32d192ed03),

@@ -54,7 +54,7 @@ func TestSnapshotsAreIsolatedFromLaterChanges(t *testing.T) {
 }
 
 func TestElementsOfEveryLengthAreStored(t *testing.T) {
-	p := NewPart(Life{Epoch: 1, Nonce: 1})
+	p := NewPart(Incarnation{Epoch: 1, Nonce: 1})
 	var elements []string
 	for _, length := range []int{
 		0, 1, longElementMarker - 1, longElementMarker, longElementMarker + 1, ElementBytesMax,

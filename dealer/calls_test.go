@@ -360,7 +360,7 @@ func TestP27InvocationsMatchReferenceModel(t *testing.T) {
 					want = Late
 				}
 
-				v, got := invs.Judge(slot, id)
+				v, got := invs.Classify(slot, id)
 				if got != want {
 					t.Fatalf("invocation %v of slot %v has the verdict %v, want %v", id, slot, got, want)
 				}

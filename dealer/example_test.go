@@ -29,7 +29,7 @@ func Example() {
 		invocation, _ := invocations.Open(slot, from, registration.ID, callee.Concurrency)
 		fmt.Printf("CALL %d is INVOCATION %d of session %d\n", request, invocation.ID, callee.Session)
 
-		if v, verdict := invocations.Judge(slot, invocation.ID); verdict == dealer.Running {
+		if v, verdict := invocations.Classify(slot, invocation.ID); verdict == dealer.Running {
 			calls.Close(calls.FindByID(v.Call))
 			invocations.Close(v)
 		}

@@ -178,10 +178,10 @@ const (
 	NotIssued                    // the ID was never issued to this session
 )
 
-// Judge looks up the invocation that a callee is responding to and classifies its ID. An ID that
+// Classify looks up the invocation that a callee is responding to and classifies its ID. An ID that
 // was issued but is no longer in flight is [Late]: the invocation completed, was canceled, timed
 // out or lost its caller. Because IDs are sequential, this requires no record of past invocations.
-func (invs *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
+func (invs *Invocations) Classify(callee Slot, id uint64) (*Invocation, Verdict) {
 	if v := invs.Find(callee, id); v != nil {
 		return v, Running
 	}
@@ -192,7 +192,7 @@ func (invs *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
 }
 
 // StartAfter makes the session's invocation IDs begin at id+1 instead of 1. It has no effect after
-// the session's first invocation. Judge classifies the skipped IDs as [Late].
+// the session's first invocation. Classify reports the skipped IDs as [Late].
 func (invs *Invocations) StartAfter(callee Slot, id uint64) {
 	if s := invs.sessions.AtOrAllocate(uint32(callee)); s.lastInvocationID == 0 {
 		s.lastInvocationID = id

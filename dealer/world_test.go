@@ -199,7 +199,7 @@ func (w *world) receive(from, to uint8, f worldFrame) {
 
 func (w *world) answer(s *worldSession, id uint64, what string) {
 	invs := w.nodes[s.node].invs
-	switch v, verdict := invs.Judge(s.slot, id); verdict {
+	switch v, verdict := invs.Classify(s.slot, id); verdict {
 	case Running:
 		f := worldFrame{kind: "answer", call: v.Call, what: what}
 		to := nodeOf(v.Node)

@@ -19,7 +19,7 @@ type wanted struct {
 // settle notifies a host that its workers have applied all received changes.
 func (nw *network) settle(h *host) {
 	for _, e := range h.settled {
-		nw.feed(h, Input{Kind: InSettled, Name: e.Name, Life: e.Life, Version: e.Version})
+		nw.feed(h, Input{Kind: InSettled, Name: e.Name, Incarnation: e.Incarnation, Version: e.Version})
 	}
 	h.settled = h.settled[:0]
 }
@@ -46,7 +46,7 @@ func (nw *network) checkBarrier(h *host, e *Effect) {
 			continue
 		}
 
-		replica := o.m.servableSet(h.name, h.m.localSet.Life())
+		replica := o.m.servableSet(h.name, h.m.localSet.Incarnation())
 		restartedSince := o.born > b.since
 		hasVersion := replica != nil && (replica.Version() >= b.version || h.restarted > 0)
 		if restartedSince || hasVersion {
@@ -88,7 +88,11 @@ func TestBarriers(t *testing.T) {
 				w.loss = rapid.SampledFrom([]float64{0, 0.3}).Draw(t, "loss")
 			case 9:
 				h := w.host(who("rival"))
-				w.feed(h, Input{Kind: InMember, Name: h.name, Life: Life{Epoch: h.m.Self().Life.Epoch, Nonce: 7}})
+				w.feed(h, Input{
+					Kind:        InMember,
+					Name:        h.name,
+					Incarnation: Incarnation{Epoch: h.m.Self().Incarnation.Epoch, Nonce: 7},
+				})
 			}
 
 			w.run(time.Duration(rapid.SampledFrom([]int{0, 5, 20, 100, 700, 3000}).Draw(t, "ms")) * time.Millisecond)
@@ -141,15 +145,15 @@ func TestRefusalAheadOfAck(t *testing.T) {
 	s.control("a", deltaOf("a", a, 0))
 
 	fx := s.step(Input{Kind: InRefuse, Name: "a", Element: "y"})
-	s.step(Input{Kind: InSettled, Name: "a", Life: incarnation(1), Version: 1})
-	s.step(Input{Kind: InSettled, Name: "a", Life: incarnation(1), Version: 2})
+	s.step(Input{Kind: InSettled, Name: "a", Incarnation: incarnation(1), Version: 1})
+	s.step(Input{Kind: InSettled, Name: "a", Incarnation: incarnation(1), Version: 2})
 	fx = s.m.Flush(s.now, fx)
 	s.want("first", fx, "→a refusal 1.1 y", "→a ack 1.1:2")
 	if s.m.Unsent() {
 		t.Fatal("frames are still unsent")
 	}
 
-	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
+	s.step(Input{Kind: InLink, Name: "a", Incarnation: incarnation(1)})
 	fx = s.m.Flush(s.now, s.up("a", incarnation(1), 2))
 	all := lines(fx)
 	refusalAt := strings.Index(all, "refusal 1.1 y")
@@ -162,7 +166,7 @@ func TestRefusalAheadOfAck(t *testing.T) {
 
 	a.Remove("y")
 	s.control("a", deltaOf("a", a, 2))
-	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
+	s.step(Input{Kind: InLink, Name: "a", Incarnation: incarnation(1)})
 	all = lines(s.up("a", incarnation(1), 3))
 	if strings.Contains(all, "refusal") {
 		t.Fatalf("a withdrawn element was refused again:\n%s", all)

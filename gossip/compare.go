@@ -128,7 +128,7 @@ func (m *Machine) sendSetSummaries(n *node, selected func(*node) bool) {
 
 // onAnnouncedVersion handles a report, from any source, that the set of the node named owner has
 // reached the given version.
-func (m *Machine) onAnnouncedVersion(owner string, incarnation Life, version uint64) {
+func (m *Machine) onAnnouncedVersion(owner string, incarnation Incarnation, version uint64) {
 	if owner == m.cfg.Name {
 		m.onOwnNameReport(incarnation, false, version)
 		return
@@ -144,16 +144,16 @@ func (m *Machine) onAnnouncedVersion(owner string, incarnation Life, version uin
 // the peer cannot supply the changes.
 func (m *Machine) onSetSummary(from string, h *setSummary, isResponse bool) {
 	if h.Owner == m.cfg.Name {
-		m.onOwnNameReport(h.Life, h.isTombstoned, h.Version)
+		m.onOwnNameReport(h.Incarnation, h.isTombstoned, h.Version)
 		return
 	}
 	if h.isTombstoned {
-		m.onShutdownNotice(from, h.Owner, h.Life, h.Version)
+		m.onShutdownNotice(from, h.Owner, h.Incarnation, h.Version)
 		return
 	}
 
 	o := m.nodes[h.Owner]
-	if o == nil || h.Life != o.incarnation || !o.isMember() {
+	if o == nil || h.Incarnation != o.incarnation || !o.isMember() {
 		return
 	}
 

@@ -67,8 +67,8 @@ const (
 
 // Config configures a [Machine]. A zero duration or limit selects the default.
 type Config struct {
-	Name string // the local node's name
-	Life Life   // the local node's incarnation
+	Name        string      // the local node's name
+	Incarnation Incarnation // the local node's incarnation
 	// Rand is the caller's seeded source of randomness, used for nonces, jitter and peer selection.
 	Rand func() uint64
 
@@ -146,7 +146,7 @@ func (c Config) withDefaults() Config {
 }
 
 // newSet returns an empty set whose log has the configured limit.
-func (c *Config) newSet(l Life) *crdt.Part {
+func (c *Config) newSet(l Incarnation) *crdt.Part {
 	p := crdt.NewPart(l)
 	p.BoundLog(c.LogOps)
 	return p

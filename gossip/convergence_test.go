@@ -62,11 +62,11 @@ func TestF2b_AllTablesConverge(t *testing.T) {
 				w.loss = rapid.SampledFrom([]float64{0, 0.3}).Draw(t, "loss")
 			case 10:
 				h := w.host(who("rival"))
-				incarnation := Life{
-					Epoch: h.m.Self().Life.Epoch + uint64(rapid.IntRange(0, 2).Draw(t, "ahead")),
+				incarnation := Incarnation{
+					Epoch: h.m.Self().Incarnation.Epoch + uint64(rapid.IntRange(0, 2).Draw(t, "ahead")),
 					Nonce: 7,
 				}
-				w.feed(h, Input{Kind: InMember, Name: h.name, Life: incarnation})
+				w.feed(h, Input{Kind: InMember, Name: h.name, Incarnation: incarnation})
 			case 11:
 				w.probe(w.host(who("prober")), w.host(who("probed")))
 			case 12:
@@ -177,7 +177,7 @@ func TestVersionAnnouncedBySWIMTriggersFetch(t *testing.T) {
 	w.run(50 * time.Millisecond)
 
 	self := w.host("a").m.Self()
-	w.feed(w.host("c"), Input{Kind: InHead, Name: "a", Life: self.Life, Version: self.Version})
+	w.feed(w.host("c"), Input{Kind: InHead, Name: "a", Incarnation: self.Incarnation, Version: self.Version})
 	w.run(100 * time.Millisecond)
 
 	if !w.host("c").routed["a"]["x"] {

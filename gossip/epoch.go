@@ -3,12 +3,12 @@ package gossip
 // onOwnNameReport handles a peer's report about an incarnation that has the local node's name. That
 // incarnation is either another process, or this node as the peer sees it. If the report shows that
 // peers would reject this node's incarnation, this node starts a new one with a higher epoch.
-func (m *Machine) onOwnNameReport(incarnation Life, tombstoned bool, version uint64) {
+func (m *Machine) onOwnNameReport(incarnation Incarnation, tombstoned bool, version uint64) {
 	if m.shutdownAnnounced || incarnation.Epoch > maxEpoch {
 		return
 	}
 
-	switch own := m.localSet.Life(); {
+	switch own := m.localSet.Incarnation(); {
 	case incarnation != own && incarnation.Epoch < own.Epoch:
 		return // an earlier incarnation of this node
 	case incarnation == own && !tombstoned && version <= m.localSet.Version():
@@ -30,7 +30,7 @@ func (m *Machine) maybeRaiseEpoch() {
 		return
 	}
 
-	incarnation := Life{Epoch: max(m.localSet.Life().Epoch, m.epochToExceed) + 1, Nonce: m.cfg.Rand()}
+	incarnation := Incarnation{Epoch: max(m.localSet.Incarnation().Epoch, m.epochToExceed) + 1, Nonce: m.cfg.Rand()}
 	m.epochToExceed = 0
 	m.epochRaisedAt = max(m.now, 1)
 	m.copySetToIncarnation(incarnation)
@@ -45,11 +45,11 @@ func (m *Machine) maybeRaiseEpoch() {
 	}
 
 	m.dropServedSnapshots(m.cfg.Name)
-	m.emitEffect(Effect{Kind: FxReborn, Life: incarnation})
+	m.emitEffect(Effect{Kind: FxNewIncarnation, Incarnation: incarnation})
 }
 
 // copySetToIncarnation copies the local elements into the set of a new incarnation.
-func (m *Machine) copySetToIncarnation(incarnation Life) {
+func (m *Machine) copySetToIncarnation(incarnation Incarnation) {
 	old := m.localSet
 	m.localSet = m.cfg.newSet(incarnation)
 	for _, e := range old.Entries() {

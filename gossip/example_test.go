@@ -11,10 +11,15 @@ import (
 // are sent to its peer as one delta.
 func Example() {
 	m := gossip.New(gossip.Config{
-		Name: "north", Life: crdt.Life{Epoch: 1, Nonce: 7},
+		Name: "north", Incarnation: crdt.Incarnation{Epoch: 1, Nonce: 7},
 		Rand: func() uint64 { return 4 }, // the caller's seeded source
 	})
-	m.Step(&gossip.Input{Kind: gossip.InLink, Name: "south", Life: crdt.Life{Epoch: 1, Nonce: 9}, Up: true}, nil)
+	m.Step(&gossip.Input{
+		Kind:        gossip.InLink,
+		Name:        "south",
+		Incarnation: crdt.Incarnation{Epoch: 1, Nonce: 9},
+		Up:          true,
+	}, nil)
 
 	var out []gossip.Effect
 	out = m.Step(&gossip.Input{Kind: gossip.InPropose, Add: true, Element: "com.example.a", Token: 1}, out)

@@ -12,12 +12,12 @@ func TestOwnerIsAskedWhenAThirdNodeHasSentAllItHas(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2")
 	s.up("b", incarnation(1), 0)
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
 
 	s.want("the report",
 		s.control("b",
 			appendSummariesFrame(nil, []setSummary{
-				{Head: crdt.Head{Owner: "a", Life: a.Life(), Version: a.Version(), Hash: a.Hash()}},
+				{Head: crdt.Head{Owner: "a", Incarnation: a.Incarnation(), Version: a.Version(), Hash: a.Hash()}},
 			})), "→b ask a@1.1 have 0")
 
 	s.up("a", incarnation(1), 3)

@@ -13,12 +13,14 @@ func someFrames() [][]byte {
 	a := partOf(incarnation(1), "x", "y")
 	a.Remove("x")
 	s := a.Snapshot()
-	h := setSummary{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 3, Hash: a.Hash()}}
+	h := setSummary{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1), Version: 3, Hash: a.Hash()}}
 
 	return [][]byte{
 		appendDigest(nil, a.Hash()),
 		appendSummariesFrame(nil,
-			[]setSummary{h, {Head: crdt.Head{Owner: "me", Life: incarnation(10), Version: 1}, isTombstoned: true}}),
+			[]setSummary{
+				h, {Head: crdt.Head{Owner: "me", Incarnation: incarnation(10), Version: 1}, isTombstoned: true},
+			}),
 		appendFetchRequest(nil, &frame{setOwner: "me", incarnation: incarnation(10)}),
 		appendFetchRequest(nil, &frame{
 			setOwner:            "me",
@@ -110,7 +112,7 @@ func TestTruncated(t *testing.T) {
 }
 
 func FuzzProbeDigest(f *testing.F) {
-	m := New(Config{Name: "me", Life: incarnation(10)})
+	m := New(Config{Name: "me", Incarnation: incarnation(10)})
 	f.Add(m.AppendDigest(nil))
 	f.Add(make([]byte, digestRootBytes))
 
@@ -132,7 +134,7 @@ func FuzzStep(f *testing.F) {
 		h := w.hosts[0]
 		h.m = New(Config{
 			Name:          "me",
-			Life:          incarnation(10),
+			Incarnation:   incarnation(10),
 			Rand:          rand.New(rand.NewPCG(1, 1)).Uint64,
 			Nodes:         4,
 			BufferedBytes: 100,
@@ -147,7 +149,7 @@ func FuzzStep(f *testing.F) {
 			b = b[3:]
 
 			in := Input{
-				Kind: InputKind(what%14) + 1, Name: names[int(x)%len(names)], Life: incarnation(uint64(y % 4)),
+				Kind: InputKind(what%14) + 1, Name: names[int(x)%len(names)], Incarnation: incarnation(uint64(y % 4)),
 				Version: uint64(x % 5),
 				Up:      y&1 == 0, Alive: y&4 == 0, Add: x&1 == 0, Element: string(rune('x' + y%3)),
 				Token: uint64(what),
@@ -156,7 +158,7 @@ func FuzzStep(f *testing.F) {
 				h.ops[in.Token] = Op{Element: in.Element, Add: in.Add}
 			}
 			if in.Name == "me" && x > 100 {
-				in.Life = incarnation(uint64(y))
+				in.Incarnation = incarnation(uint64(y))
 			}
 			if in.Kind == InControl || in.Kind == InDigest {
 				in.Bytes = bytes.Clone(frames[int(y)%len(frames)])

@@ -155,7 +155,7 @@ func TestQueuedTransfersTakeTurnsAndDoNotExpire(t *testing.T) {
 			_, _ = owner.Add(fmt.Sprint(strings.Repeat("x", 96), 1000+n))
 		}
 
-		s.up(name, owner.Life(), owner.Version())
+		s.up(name, owner.Incarnation(), owner.Version())
 		snapshot := owner.Snapshot()
 		for offset := 0; offset < snapshot.Len(); {
 			entries := snapshot.Chunk(offset, 250)

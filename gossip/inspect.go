@@ -12,7 +12,7 @@ func (m *Machine) EachNode(f func(PartStatus)) {
 		case n.set != nil:
 			f(PartStatus{n.name, n.incarnation, n.set.Version(), n.set.Hash(), n.set.Len(), n.state})
 		case !n.incarnation.IsZero():
-			f(PartStatus{Owner: n.name, Life: n.incarnation, State: n.state})
+			f(PartStatus{Owner: n.name, Incarnation: n.incarnation, State: n.state})
 		}
 	}
 }

@@ -23,11 +23,12 @@ type solo struct {
 	now int64
 }
 
-func incarnation(epoch uint64) Life { return Life{Epoch: epoch, Nonce: 1} }
+func incarnation(epoch uint64) Incarnation { return Incarnation{Epoch: epoch, Nonce: 1} }
 
 func newSolo(t *testing.T) *solo {
 	return &solo{
-		t, New(Config{Name: "me", Life: incarnation(10), Rand: rand.New(rand.NewPCG(1, 1)).Uint64}), int64(time.Hour),
+		t, New(Config{Name: "me", Incarnation: incarnation(10), Rand: rand.New(rand.NewPCG(1, 1)).Uint64}),
+		int64(time.Hour),
 	}
 }
 
@@ -41,8 +42,8 @@ func (s *solo) after(d time.Duration) []Effect {
 	return s.step(Input{Kind: InTick})
 }
 
-func (s *solo) up(name string, l Life, head uint64) []Effect {
-	return s.step(Input{Kind: InLink, Name: name, Life: l, Version: head, Up: true})
+func (s *solo) up(name string, l Incarnation, head uint64) []Effect {
+	return s.step(Input{Kind: InLink, Name: name, Incarnation: l, Version: head, Up: true})
 }
 
 func (s *solo) control(name string, b []byte) []Effect {
@@ -78,7 +79,7 @@ func deltaOf(owner string, p *crdt.Part, from uint64) []byte {
 	return appendDelta(nil, owner, &d, p.Hash(), d.To() == p.Version())
 }
 
-func partOf(l Life, elements ...string) *crdt.Part {
+func partOf(l Incarnation, elements ...string) *crdt.Part {
 	p := crdt.NewPart(l)
 	for _, e := range elements {
 		_, _ = p.Add(e)
@@ -162,7 +163,7 @@ func TestStaleIncarnation(t *testing.T) {
 	s.control("a", deltaOf("a", old, 0))
 
 	s.want("membership reports a newer incarnation",
-		s.step(Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}),
+		s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(2), Alive: true}),
 		"hide a", "unroute a old", "a is hidden", "gone a@1.1", "→a heads a@2.1:0")
 	s.want("a late delta by the old link", s.control("a", deltaOf("a", old, 0)))
 	s.want("and by another", s.control("b", deltaOf("a", old, 0)))
@@ -177,15 +178,15 @@ func TestStaleIncarnation(t *testing.T) {
 		s.up("a", incarnation(2), 1), "→a heads me@10.1:0 a@2.1:1 b@5.1:0", "a is reachable")
 
 	s.want("membership calls the old one alive",
-		s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}))
-	s.want("or dead", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1)}))
+		s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true}))
+	s.want("or dead", s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1)}))
 	s.want("late again", s.control("b", deltaOf("a", old, 0)))
 	s.want("the old incarnation's failure hides nothing", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
 	s.want("after all", s.up("a", incarnation(2), 1), "→a heads me@10.1:0 a@2.1:1 b@5.1:0", "a is reachable")
 
 	got := s.m.Parts()[0]
-	if got.Life != incarnation(2) {
-		t.Errorf("the replica has the incarnation %v, want %v", got.Life, incarnation(2))
+	if got.Incarnation != incarnation(2) {
+		t.Errorf("the replica has the incarnation %v, want %v", got.Incarnation, incarnation(2))
 	}
 	if got.Entries != 1 {
 		t.Errorf("the replica has %v entries, want 1", got.Entries)
@@ -201,7 +202,7 @@ func TestSetsOfNonMembersAreRejected(t *testing.T) {
 	c := partOf(incarnation(3), "x")
 	s.up("b", incarnation(5), 0)
 	news := appendSummariesFrame(nil,
-		[]setSummary{{Head: crdt.Head{Owner: "c", Life: incarnation(3), Version: 1, Hash: c.Hash()}}})
+		[]setSummary{{Head: crdt.Head{Owner: "c", Incarnation: incarnation(3), Version: 1, Hash: c.Hash()}}})
 
 	s.want("a summary of a non-member", s.control("b", news))
 	s.want("a delta of the non-member", s.control("b", deltaOf("c", c, 0)))
@@ -209,7 +210,7 @@ func TestSetsOfNonMembersAreRejected(t *testing.T) {
 		t.Error("a non-member's OR-Set was stored")
 	}
 
-	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(3), Alive: true})
+	s.step(Input{Kind: InMember, Name: "c", Incarnation: incarnation(3), Alive: true})
 	s.want("news of a member", s.control("b", news), "→b ask c@3.1 have 0")
 	s.want("its delta", s.control("b", deltaOf("c", c, 0)))
 	s.want("a frame without a link", s.control("c", news))
@@ -217,7 +218,7 @@ func TestSetsOfNonMembersAreRejected(t *testing.T) {
 		t.Error("a member's OR-Set was not accepted")
 	}
 
-	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(3)})
+	s.step(Input{Kind: InMember, Name: "c", Incarnation: incarnation(3)})
 	_, _ = c.Add("y")
 	s.control("b", deltaOf("c", c, 1))
 	if s.m.nodes["c"].set.Len() != 1 {
@@ -240,20 +241,20 @@ func TestHiddenNodeIsShownAtHandshakeVersion(t *testing.T) {
 	s.want("29 s", s.after(29*time.Second))
 	s.want("a frame over a one-way link", s.control("a", appendDigest(nil, s.m.DigestRoot())))
 	s.want("30 s", s.after(time.Second), "hide a", "unroute a 1", "unroute a 2", "unroute a 3", "a is hidden")
-	s.want("down", s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)}))
+	s.want("down", s.step(Input{Kind: InLink, Name: "a", Incarnation: incarnation(1)}))
 	s.want("up again, behind", s.up("a", incarnation(1), 4), "→a heads me@10.1:0 a@1.1:3", "→a ask a@1.1 have 3")
 	a.Remove("1")
 	s.want("at its head", s.control("a", deltaOf("a", a, 3)),
 		"show a", "add a 3", "add a 2", "a is reachable", "reached a:4")
 
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
-	s.want("membership fails with the link up", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1)}))
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
+	s.want("membership fails with the link up", s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1)}))
 	s.want("and then the link", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
 	s.want("no reconnect", s.after(reconnectGrace), "hide a", "unroute a 3", "unroute a 2", "a is hidden")
 	s.want("it carries again", s.up("a", incarnation(1), 4),
 		"→a heads me@10.1:0 a@1.1:4", "show a", "add a 3", "add a 2", "a is reachable", "reached a:4")
 
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
 	s.want("a refused dial beside a path", s.step(Input{Kind: InVacant, Name: "a"}))
 	s.step(Input{Kind: InLinkSuspect, Name: "a"})
 	s.want("and without one",
@@ -272,7 +273,7 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	s.control("a", deltaOf("a", wrong, 0))
 	encodeState := func(p *crdt.Part) []byte {
 		return appendSummariesFrame(nil,
-			[]setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 2, Hash: p.Hash()}}})
+			[]setSummary{{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1), Version: 2, Hash: p.Hash()}}})
 	}
 
 	alarm := "alarm: two replicas of the table of a (incarnation 1.1) differ at version 2: fetching the table from its owner"
@@ -290,7 +291,7 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	// A wrong hash at the end of a delta is detected immediately.
 	_, _ = right.Add("more")
 	d, _ := right.Delta(2, math.MaxInt)
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
 	s.step(Input{Kind: InLinkSuspect, Name: "a"})
 	s.want("a delta by a third party with a wrong hash", s.control("b", appendDelta(nil, "a", &d, crdt.Hash{1}, true)),
 		"add a more", "reached a:3", strings.Replace(alarm, "2:", "3:", 1))
@@ -323,21 +324,24 @@ func TestFailedRequestGoesToAnotherPeer(t *testing.T) {
 	s := newSolo(t)
 	s.up("b", incarnation(5), 0)
 	s.up("c", incarnation(6), 0)
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
 
 	s.want("b knows", s.control("b",
-		appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 7}}})),
+		appendSummariesFrame(nil,
+			[]setSummary{{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1), Version: 7}}})),
 		"→b ask a@1.1 have 0")
 	s.want("one request at a time", s.control("c",
-		appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 7}}})))
+		appendSummariesFrame(nil,
+			[]setSummary{{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1), Version: 7}}})))
 
 	s.want("b does not respond", s.after(defaultRequestTimeout))
 	s.want("c is queried", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
 	s.want("c has nothing",
-		s.control("c", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1)}}})))
+		s.control("c",
+			appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1)}}})))
 	s.want("b again", s.after(defaultDelayBeforeFetch), "→b ask a@1.1 have 0")
 
-	s.want("b goes", s.step(Input{Kind: InLink, Name: "b", Life: incarnation(5)}), "b is suspect")
+	s.want("b goes", s.step(Input{Kind: InLink, Name: "b", Incarnation: incarnation(5)}), "b is suspect")
 	s.want("c again", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
 
 	s.want("the owner is back", s.up("a", incarnation(1), 0),
@@ -345,7 +349,8 @@ func TestFailedRequestGoesToAnotherPeer(t *testing.T) {
 	s.want("c does not respond", s.after(defaultRequestTimeout))
 	s.want("the owner is queried", s.after(defaultDelayBeforeFetch), "→a ask a@1.1 have 0")
 	s.want("the owner lacks the version",
-		s.control("a", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1)}}})))
+		s.control("a",
+			appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1)}}})))
 	s.want("no further request", s.after(5*time.Second))
 }
 
@@ -398,7 +403,8 @@ func TestChunks(t *testing.T) {
 	// A snapshot whose content does not match its header.
 	s.want("news",
 		s.control("a", appendSummariesFrame(nil,
-			[]setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 9}}})), "→a ask a@1.1 have 6")
+			[]setSummary{{Head: crdt.Head{Owner: "a", Incarnation: incarnation(1), Version: 9}}})),
+		"→a ask a@1.1 have 6")
 
 	bad := crdt.NewPart(incarnation(1))
 	for range 4 {
@@ -542,12 +548,12 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	}
 	s.step(Input{Kind: InPropose, Element: "x"})
 	s.up("a", incarnation(1), 0)
-	other := func(l Life) Input { return Input{Kind: InMember, Name: "me", Life: l} }
+	other := func(l Incarnation) Input { return Input{Kind: InMember, Name: "me", Incarnation: l} }
 
 	s.want("one of our past", s.step(other(incarnation(9))))
 	s.want("ourselves", s.step(other(incarnation(10))))
 
-	fx := s.step(other(Life{Epoch: 10}))
+	fx := s.step(other(Incarnation{Epoch: 10}))
 	if got := lines(fx); !strings.HasPrefix(got, "a is suspect; reborn as 11.") {
 		t.Errorf("a rival with the same epoch had the effects %q, want a suspect peer and epoch 11", got)
 	}
@@ -558,8 +564,8 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	s.step(Input{Kind: InPropose, Add: true, Element: "v"})
 	s.want("nothing is sent on links of the old incarnation", s.m.Flush(s.now, nil))
 	self := s.m.Self()
-	if self.Life.Epoch != 11 {
-		t.Errorf("the new incarnation has epoch %v, want 11", self.Life.Epoch)
+	if self.Incarnation.Epoch != 11 {
+		t.Errorf("the new incarnation has epoch %v, want 11", self.Incarnation.Epoch)
 	}
 	if self.Entries != 3 {
 		t.Errorf("the new incarnation has %v entries, want 3", self.Entries)
@@ -571,23 +577,24 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	s.want("at most once a second", s.step(other(incarnation(30))))
 	s.want("until then", s.after(999*time.Millisecond))
 	s.after(time.Millisecond)
-	if e := s.m.Self().Life.Epoch; e != 31 {
+	if e := s.m.Self().Incarnation.Epoch; e != 31 {
 		t.Errorf("a second after a rival with epoch 30 appeared, the epoch is %v, want 31", e)
 	}
 
 	s.now += int64(time.Minute)
 	s.up("a", incarnation(1), 0)
-	s.control("a", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Life: s.m.Self().Life}, true}}))
-	if e := s.m.Self().Life.Epoch; e != 32 {
+	s.control("a",
+		appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Incarnation: s.m.Self().Incarnation}, true}}))
+	if e := s.m.Self().Incarnation.Epoch; e != 32 {
 		t.Errorf("after a tombstone for this incarnation, the epoch is %v, want 32", e)
 	}
 
 	s.now += int64(time.Minute)
-	fx = s.step(Input{Kind: InHead, Name: "me", Life: s.m.Self().Life, Version: 1000})
+	fx = s.step(Input{Kind: InHead, Name: "me", Incarnation: s.m.Self().Incarnation, Version: 1000})
 	if got := lines(fx); !strings.HasPrefix(got, "alarm: peers have table changes") {
 		t.Errorf("a head beyond the own version had the effects %q, want an alarm", got)
 	}
-	if e := s.m.Self().Life.Epoch; e != 33 {
+	if e := s.m.Self().Incarnation.Epoch; e != 33 {
 		t.Errorf("after a head beyond the own version, the epoch is %v, want 33", e)
 	}
 
@@ -617,7 +624,8 @@ func TestRetire(t *testing.T) {
 	s.want("a new incarnation", s.up("a", incarnation(2), 0), "a is hidden",
 		"→a heads me@10.1:0 a@2.1:0 b@5.1:0 c@6.1:0", "show a", "a is reachable", "reached a:0")
 	s.want("its shutdown, learned from a summary",
-		s.control("b", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "a", Life: incarnation(2)}, true}})),
+		s.control("b",
+			appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "a", Incarnation: incarnation(2)}, true}})),
 		"hide a", "a is hidden", "gone a@2.1", "a is buried", "→a heads a@2.1:0†", "→c retire a@2.1 at 0")
 
 	s.step(Input{Kind: InPropose, Add: true, Element: "mine"})
@@ -625,7 +633,8 @@ func TestRetire(t *testing.T) {
 		"→b delta me@10.1 0..1", "→c delta me@10.1 0..1", "→b retire me@10.1 at 1", "→c retire me@10.1 at 1")
 	s.want("once", s.step(Input{Kind: InRetire}))
 	s.want("not a rival",
-		s.control("b", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Life: incarnation(10)}, true}})))
+		s.control("b",
+			appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Incarnation: incarnation(10)}, true}})))
 }
 
 // The changes of a loop iteration are sent as one delta, split only to fit the frame limit.
@@ -680,7 +689,7 @@ func TestChurnFlat(t *testing.T) {
 
 	owner := newSolo(t)
 	copyOf := newSolo(t)
-	copyOf.m = New(Config{Name: "copy", Life: incarnation(1), Rand: owner.m.cfg.Rand})
+	copyOf.m = New(Config{Name: "copy", Incarnation: incarnation(1), Rand: owner.m.cfg.Rand})
 	owner.up("copy", incarnation(1), 0)
 	copyOf.up("me", incarnation(10), 0)
 
@@ -731,7 +740,7 @@ func TestNodeNamesAreBounded(t *testing.T) {
 
 	for i := range 2 * defaultMaxKnownNodes {
 		s.now++
-		s.step(Input{Kind: InMember, Name: fmt.Sprint("n", i), Life: incarnation(1), Alive: true})
+		s.step(Input{Kind: InMember, Name: fmt.Sprint("n", i), Incarnation: incarnation(1), Alive: true})
 	}
 
 	if got := len(s.m.nodes); got != defaultMaxKnownNodes {
@@ -744,9 +753,9 @@ func TestNodeNamesAreBounded(t *testing.T) {
 		t.Fatal("a new name evicted the live member n0")
 	}
 
-	s.step(Input{Kind: InMember, Name: "n7", Life: incarnation(1)})
-	s.step(Input{Kind: InMember, Name: "n3", Life: incarnation(1)})
-	s.step(Input{Kind: InMember, Name: "late", Life: incarnation(1), Alive: true})
+	s.step(Input{Kind: InMember, Name: "n7", Incarnation: incarnation(1)})
+	s.step(Input{Kind: InMember, Name: "n3", Incarnation: incarnation(1)})
+	s.step(Input{Kind: InMember, Name: "late", Incarnation: incarnation(1), Alive: true})
 	if s.m.nodes["n3"] != nil {
 		t.Error("n3 was not evicted, although it is the non-member that was unlinked for longest")
 	}
@@ -759,7 +768,7 @@ func TestNodeNamesAreBounded(t *testing.T) {
 
 	for _, name := range []string{"", "me", strings.Repeat("x", NameBytesMax+1)} {
 		s.up(name, incarnation(1), 0)
-		s.step(Input{Kind: InMember, Name: name, Life: incarnation(1), Alive: true})
+		s.step(Input{Kind: InMember, Name: name, Incarnation: incarnation(1), Alive: true})
 		if s.m.nodes[name] != nil {
 			t.Errorf("the invalid name %q was accepted", name)
 		}
@@ -771,10 +780,10 @@ func TestDigest(t *testing.T) {
 	s := newSolo(t)
 	for i := range 64 {
 		s.step(Input{
-			Kind:  InMember,
-			Name:  fmt.Sprint("node-", i, ".example.com"),
-			Life:  Life{Epoch: 1 << 41, Nonce: math.MaxUint64},
-			Alive: true,
+			Kind:        InMember,
+			Name:        fmt.Sprint("node-", i, ".example.com"),
+			Incarnation: Incarnation{Epoch: 1 << 41, Nonce: math.MaxUint64},
+			Alive:       true,
 		})
 	}
 
@@ -807,7 +816,7 @@ func TestDigest(t *testing.T) {
 		t.Errorf("the digests contained %d of 65 heads", len(reported))
 	}
 
-	s.up("node-1.example.com", Life{Epoch: 1 << 41, Nonce: math.MaxUint64}, 0)
+	s.up("node-1.example.com", Incarnation{Epoch: 1 << 41, Nonce: math.MaxUint64}, 0)
 	s.now += int64(time.Second)
 	fx := s.step(Input{Kind: InDigest, Name: "node-1.example.com", Bytes: make([]byte, digestRootBytes)})
 	if got := lines(fx); !strings.HasPrefix(got, "→node-1.example.com heads me@10.1:0") {
@@ -861,7 +870,7 @@ func TestTickIsRequestedOnlyWhenDue(t *testing.T) {
 		t.Errorf("the comparison requested no later tick: %+v", fx)
 	}
 
-	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
+	s.step(Input{Kind: InLink, Name: "a", Incarnation: incarnation(1)})
 	s.want("30 s without a link", s.after(30*time.Second), "hide a", "a is hidden")
 }
 
@@ -879,7 +888,7 @@ func TestRequestIsRepeatedWhenNodeRejoins(t *testing.T) {
 	s.want("one way only", s.step(Input{Kind: InLinkSuspect, Name: "a"}))
 	s.want("the response", s.control("a", deltaOf("a", a, 0)))
 	s.want("a member again",
-		s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}), "→a ask a@1.1 have 0")
+		s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true}), "→a ask a@1.1 have 0")
 
 	s.want("both ways again", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0")
 	s.want("the repeated response",

@@ -9,7 +9,7 @@ import (
 // After a partition has healed, SWIM can still report a failure until the peer has refuted it. A
 // reconnect of the link during that time must not remove the peer's procedures.
 func TestFailureReportWaitsForAReconnect(t *testing.T) {
-	failure := Input{Kind: InMember, Name: "a", Life: incarnation(1)}
+	failure := Input{Kind: InMember, Name: "a", Incarnation: incarnation(1)}
 	linkBreaks := Input{Kind: InLinkSuspect, Name: "a"}
 
 	for name, inputs := range map[string][]Input{
@@ -18,7 +18,7 @@ func TestFailureReportWaitsForAReconnect(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSolo(t)
-			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+			s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
 			s.up("a", incarnation(1), 0)
 
 			if hides(s.step(inputs[0])) {
@@ -50,11 +50,11 @@ func TestFailureReportWaitsForAReconnect(t *testing.T) {
 // A restarted peer can link and crash again before SWIM has reported its new incarnation. SWIM then
 // never reports its failure.
 func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
-	report := Input{Kind: InMember, Name: "a", Life: incarnation(1)}
-	restart := Input{Kind: InLink, Name: "a", Life: incarnation(2), Up: true}
-	restartReport := Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}
+	report := Input{Kind: InMember, Name: "a", Incarnation: incarnation(1)}
+	restart := Input{Kind: InLink, Name: "a", Incarnation: incarnation(2), Up: true}
+	restartReport := Input{Kind: InMember, Name: "a", Incarnation: incarnation(2), Alive: true}
 	// A peer that restarts with an earlier clock first appears with an outdated incarnation.
-	outdatedReport := Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}
+	outdatedReport := Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true}
 
 	for name, c := range map[string]struct {
 		inputs   []Input
@@ -70,7 +70,7 @@ func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSolo(t)
-			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+			s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: true})
 			s.up("a", incarnation(1), 0)
 
 			for _, in := range c.inputs {

@@ -58,10 +58,10 @@ type host struct {
 	own        map[string]bool            // applied local changes
 	routed     map[string]map[string]bool // elements by shown node, according to the effects
 	left       map[string]map[string]bool // elements still to be unrouted, by hidden node
-	reported   map[string]Life            // shown incarnations whose sessions have not been reported gone
-	tombstoned map[string]Life            // incarnations that have shut down
+	reported   map[string]Incarnation     // shown incarnations whose sessions have not been reported gone
+	tombstoned map[string]Incarnation     // incarnations that have shut down
 	seen       map[string]version         // last versions seen, which must not decrease
-	member     map[string]Life            // incarnations that membership reports as alive
+	member     map[string]Incarnation     // incarnations that membership reports as alive
 	alarms     int
 	restarted  int
 	token      uint64
@@ -74,7 +74,7 @@ type host struct {
 }
 
 type version struct {
-	incarnation Life
+	incarnation Incarnation
 	n           uint64
 }
 
@@ -131,13 +131,13 @@ func (nw *network) start(h *host, epoch uint64) {
 	*h = host{
 		name: h.name, alive: true, own: map[string]bool{}, routed: map[string]map[string]bool{},
 		left:     map[string]map[string]bool{},
-		reported: map[string]Life{}, tombstoned: map[string]Life{}, seen: map[string]version{},
-		member: map[string]Life{}, ops: map[uint64]Op{}, barriers: map[uint64]wanted{}, born: nw.now,
+		reported: map[string]Incarnation{}, tombstoned: map[string]Incarnation{}, seen: map[string]version{},
+		member: map[string]Incarnation{}, ops: map[uint64]Op{}, barriers: map[uint64]wanted{}, born: nw.now,
 	}
 
 	c := nw.cfg
 	c.Name = h.name
-	c.Life = Life{Epoch: epoch, Nonce: nw.rng.Uint64() % 1000}
+	c.Incarnation = Incarnation{Epoch: epoch, Nonce: nw.rng.Uint64() % 1000}
 	c.Rand = nw.rng.Uint64
 	h.m = New(c)
 }
@@ -211,10 +211,10 @@ func (nw *network) perform(h *host, fx []Effect) {
 			h.routed[e.Name] = map[string]bool{}
 			h.reported[e.Name] = h.m.nodes[e.Name].incarnation
 		case FxGone:
-			ok = !shown && h.reported[e.Name] == e.Life && !e.Life.IsZero()
+			ok = !shown && h.reported[e.Name] == e.Incarnation && !e.Incarnation.IsZero()
 			delete(h.reported, e.Name)
 		case FxState:
-			if e.State == Buried {
+			if e.State == Tombstoned {
 				h.tombstoned[e.Name] = h.m.nodes[e.Name].incarnation
 			}
 			ok = h.reported[e.Name].IsZero() || e.State < Gone
@@ -226,7 +226,7 @@ func (nw *network) perform(h *host, fx []Effect) {
 			ok = !shown && h.left[e.Name][e.Element]
 			delete(h.left[e.Name], e.Element)
 		case FxReached:
-			ok = shown && !e.Life.IsZero()
+			ok = shown && !e.Incarnation.IsZero()
 			if nw.acks {
 				h.settled = append(h.settled, e)
 			}
@@ -236,7 +236,7 @@ func (nw *network) perform(h *host, fx []Effect) {
 			ok = h.own[e.Element]
 		case FxAlarm:
 			h.alarms++
-		case FxReborn:
+		case FxNewIncarnation:
 			h.restarted++
 			repeatHandshake = true
 			nw.remember(h)
@@ -300,8 +300,8 @@ func (nw *network) connect(a, b *host) {
 
 	as := a.m.Self()
 	bs := b.m.Self()
-	nw.feed(a, Input{Kind: InLink, Name: b.name, Life: bs.Life, Version: bs.Version, Up: true})
-	nw.feed(b, Input{Kind: InLink, Name: a.name, Life: as.Life, Version: as.Version, Up: true})
+	nw.feed(a, Input{Kind: InLink, Name: b.name, Incarnation: bs.Incarnation, Version: bs.Version, Up: true})
+	nw.feed(b, Input{Kind: InLink, Name: a.name, Incarnation: as.Incarnation, Version: as.Version, Up: true})
 }
 
 // run advances simulated time by d.
@@ -390,7 +390,7 @@ func (nw *network) tickLink(a, b *host) {
 		// This direction also holds b's view of its link to a.
 		l.dead = 0
 		if n := b.m.nodes[a.name]; n != nil {
-			nw.feed(b, Input{Kind: InLink, Name: a.name, Life: n.incarnation})
+			nw.feed(b, Input{Kind: InLink, Name: a.name, Incarnation: n.incarnation})
 		}
 	}
 }
@@ -421,9 +421,9 @@ func (nw *network) gossipMembers() {
 			}
 
 			was := h.member[o.name]
-			now := Life{}
+			now := Incarnation{}
 			if o.alive && nw.reachable(h, o) {
-				now = o.m.Self().Life
+				now = o.m.Self().Incarnation
 			}
 			if was == now {
 				continue
@@ -431,10 +431,10 @@ func (nw *network) gossipMembers() {
 
 			h.member[o.name] = now
 			if !was.IsZero() {
-				nw.feed(h, Input{Kind: InMember, Name: o.name, Life: was})
+				nw.feed(h, Input{Kind: InMember, Name: o.name, Incarnation: was})
 			}
 			if !now.IsZero() {
-				nw.feed(h, Input{Kind: InMember, Name: o.name, Life: now, Alive: true})
+				nw.feed(h, Input{Kind: InMember, Name: o.name, Incarnation: now, Alive: true})
 			}
 		}
 	}
@@ -452,7 +452,7 @@ func (nw *network) probe(h, o *host) {
 // remember records the current content of a host's own OR-Set.
 func (nw *network) remember(h *host) {
 	if nw.past != nil {
-		nw.past[moment{h.name, version{h.m.localSet.Life(), h.m.localSet.Version()}}] = elementsOf(h.m.localSet)
+		nw.past[moment{h.name, version{h.m.localSet.Incarnation(), h.m.localSet.Version()}}] = elementsOf(h.m.localSet)
 	}
 }
 
@@ -487,7 +487,7 @@ func (nw *network) checkVersions(h *host) {
 	self := h.m.Self()
 	for _, p := range append(h.m.Parts(), self) {
 		was := h.seen[p.Owner]
-		is := version{p.Life, p.Version}
+		is := version{p.Incarnation, p.Version}
 		if n := h.m.nodes[p.Owner]; n != nil && n.minRoutableVersion > is.n && is.incarnation == was.incarnation {
 			continue // the replica was restarted and has not caught up
 		}
@@ -523,7 +523,7 @@ func (h *host) tables() map[string]string {
 func tableOf(p *crdt.Part) string {
 	entries := slices.Clone(p.Entries())
 	slices.SortFunc(entries, func(a, b crdt.Entry) int { return strings.Compare(a.Element, b.Element) })
-	return fmt.Sprint(p.Life(), p.Version(), entries)
+	return fmt.Sprint(p.Incarnation(), p.Version(), entries)
 }
 
 // check checks that each machine's state matches its effects, and that digests are equal if and
@@ -586,7 +586,7 @@ func (nw *network) converged() bool {
 			}
 
 			n := h.m.nodes[o.name]
-			reachesOwner := n != nil && n.state == Reachable && n.incarnation == o.m.Self().Life
+			reachesOwner := n != nil && n.state == Reachable && n.incarnation == o.m.Self().Incarnation
 			if h.m.DigestRoot() != o.m.DigestRoot() || !reachesOwner {
 				return false
 			}
@@ -625,7 +625,7 @@ func (nw *network) dump() string {
 
 		self := h.m.Self()
 		fmt.Fprintf(&b, "%s@%v:%d %d entries root %x\n",
-			h.name, self.Life, self.Version, self.Entries, h.m.DigestRoot())
+			h.name, self.Incarnation, self.Version, self.Entries, h.m.DigestRoot())
 		for _, n := range h.m.sortedNodes {
 			line := n.advertisedSummary()
 			fmt.Fprintf(&b, "  %s@%v:%d head %d %v linked %v suspect %v swim %d wanted %d fetch %+v distrust %v\n",
@@ -654,8 +654,8 @@ func describe(e *Effect) string {
 		return e.Name + " is " + e.State.String()
 	case FxReached:
 		return fmt.Sprintf("reached %s:%d", e.Name, e.Version)
-	case FxReborn:
-		return fmt.Sprintf("reborn as %v", e.Life)
+	case FxNewIncarnation:
+		return fmt.Sprintf("reborn as %v", e.Incarnation)
 	case FxAlarm:
 		return "alarm: " + e.Text
 	case FxRefused:
@@ -665,7 +665,7 @@ func describe(e *Effect) string {
 	case FxRefusal:
 		return fmt.Sprintf("%s refuses %s", e.Name, e.Element)
 	case FxGone:
-		return fmt.Sprintf("gone %s@%v", e.Name, e.Life)
+		return fmt.Sprintf("gone %s@%v", e.Name, e.Incarnation)
 	}
 	return fmt.Sprintf("effect %d", e.Kind)
 }

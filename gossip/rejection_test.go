@@ -14,7 +14,7 @@ func init() { flag.Set("rapid.seed", "20261124") }
 // A rejected incarnation is notified again at every digest comparison, because the first notice may
 // have been lost.
 func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
-	m := New(Config{Name: "b", Life: Life{Epoch: 1, Nonce: 8}, Rand: func() uint64 { return 7 }})
+	m := New(Config{Name: "b", Incarnation: Incarnation{Epoch: 1, Nonce: 8}, Rand: func() uint64 { return 7 }})
 	step := func(in Input) (reported bool) {
 		in.Now = 1
 		for _, e := range m.Step(&in, nil) {
@@ -26,15 +26,16 @@ func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 			if err != nil || f.kind != kindSetSummaries {
 				continue
 			}
-			if first := f.setSummaries[0]; first.Owner == "a" && first.Life == (Life{Epoch: 2, Nonce: 900}) {
+			if first := f.setSummaries[0]; first.Owner == "a" &&
+				first.Incarnation == (Incarnation{Epoch: 2, Nonce: 900}) {
 				reported = true
 			}
 		}
 		return reported
 	}
 
-	step(Input{Kind: InMember, Name: "a", Life: Life{Epoch: 2, Nonce: 900}, Alive: true})
-	if !step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 2, Nonce: 3}, Up: true}) {
+	step(Input{Kind: InMember, Name: "a", Incarnation: Incarnation{Epoch: 2, Nonce: 900}, Alive: true})
+	if !step(Input{Kind: InLink, Name: "a", Incarnation: Incarnation{Epoch: 2, Nonce: 3}, Up: true}) {
 		t.Fatal("the older incarnation was not notified of the newer one")
 	}
 
@@ -45,7 +46,7 @@ func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 		}
 	}
 
-	step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 3, Nonce: 1}, Up: true})
+	step(Input{Kind: InLink, Name: "a", Incarnation: Incarnation{Epoch: 3, Nonce: 1}, Up: true})
 	if step(Input{Kind: InControl, Name: "a", Bytes: digest}) {
 		t.Fatal("the notice was repeated after the peer had raised its epoch")
 	}

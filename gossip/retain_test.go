@@ -12,7 +12,7 @@ import (
 func TestRetainBytesOfNodesNeverShown(t *testing.T) {
 	c := Config{
 		Name:        "me",
-		Life:        incarnation(10),
+		Incarnation: incarnation(10),
 		Rand:        rand.New(rand.NewPCG(1, 1)).Uint64,
 		LeaveGrace:  5 * time.Second,
 		RetainBytes: 1,
@@ -21,14 +21,14 @@ func TestRetainBytesOfNodesNeverShown(t *testing.T) {
 	s := &solo{t, New(c), int64(time.Hour)}
 
 	s.up("b", incarnation(1), 0)
-	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(1), Alive: true})
+	s.step(Input{Kind: InMember, Name: "c", Incarnation: incarnation(1), Alive: true})
 	s.control("b", deltaOf("c", partOf(incarnation(1), "x", "y"), 0))
 	if len(s.m.Elements("c")) != 2 {
 		t.Fatal("c's OR-Set did not arrive through b")
 	}
 
 	begun := s.now
-	s.step(Input{Kind: InLink, Name: "b", Life: incarnation(1), Up: false}) // and no further input arrives
+	s.step(Input{Kind: InLink, Name: "b", Incarnation: incarnation(1), Up: false}) // and no further input arrives
 	for s.m.Elements("c") != nil {
 		next := s.m.earliestDeadline()
 		if next == 0 {
@@ -48,12 +48,12 @@ func TestRetainBytesOfNodesNeverShown(t *testing.T) {
 // request forever.
 func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 	c := Config{
-		Name:       "me",
-		Life:       incarnation(10),
-		Rand:       rand.New(rand.NewPCG(1, 1)).Uint64,
-		HideAfter:  time.Second,
-		LeaveGrace: time.Second,
-		Retain:     time.Second,
+		Name:        "me",
+		Incarnation: incarnation(10),
+		Rand:        rand.New(rand.NewPCG(1, 1)).Uint64,
+		HideAfter:   time.Second,
+		LeaveGrace:  time.Second,
+		Retain:      time.Second,
 	}
 	s := &solo{t, New(c), int64(time.Hour)}
 
@@ -63,12 +63,12 @@ func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", a, 0))
 
-	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1), Up: false})
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: false})
+	s.step(Input{Kind: InLink, Name: "a", Incarnation: incarnation(1), Up: false})
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: false})
 	s.after(2 * time.Second)
 	s.after(2 * time.Second)
-	if got := s.m.nodes["a"].state; got != Forgotten {
-		t.Fatalf("after the retention time, the node is %v, want %v", got, Forgotten)
+	if got := s.m.nodes["a"].state; got != Purged {
+		t.Fatalf("after the retention time, the node is %v, want %v", got, Purged)
 	}
 	if got := s.m.nodes["a"].minRoutableVersion; got != 3 {
 		t.Fatalf("the forgotten node's minimum routable version is %v, want 3", got)
@@ -95,19 +95,19 @@ func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 // link and loses it again before catching up.
 func TestLeaveGraceStartsAtLastPathLoss(t *testing.T) {
 	c := Config{
-		Name:       "me",
-		Life:       incarnation(10),
-		Rand:       rand.New(rand.NewPCG(1, 1)).Uint64,
-		HideAfter:  time.Second,
-		LeaveGrace: 5 * time.Second,
+		Name:        "me",
+		Incarnation: incarnation(10),
+		Rand:        rand.New(rand.NewPCG(1, 1)).Uint64,
+		HideAfter:   time.Second,
+		LeaveGrace:  5 * time.Second,
 	}
 	s := &solo{t, New(c), int64(time.Hour)}
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", partOf(incarnation(1), "x"), 0))
 
-	down := Input{Kind: InLink, Name: "a", Life: incarnation(1), Up: false}
+	down := Input{Kind: InLink, Name: "a", Incarnation: incarnation(1), Up: false}
 	s.step(down)
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: false})
+	s.step(Input{Kind: InMember, Name: "a", Incarnation: incarnation(1), Alive: false})
 	s.after(4 * time.Second)
 
 	s.up("a", incarnation(1), 9)

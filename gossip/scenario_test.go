@@ -81,7 +81,7 @@ func (s *scenarioRun) command(words []string) {
 	case "nodes":
 		s.w = newNetwork(s.t, 1, args...)
 		for i, h := range s.w.hosts {
-			h.m = New(s.config(h.name, Life{Epoch: 1, Nonce: uint64(i + 1)}))
+			h.m = New(s.config(h.name, Incarnation{Epoch: 1, Nonce: uint64(i + 1)}))
 		}
 
 		begin := s.w.now
@@ -156,11 +156,11 @@ func (s *scenarioRun) command(words []string) {
 
 // fix gives a restarted node a readable incarnation and a constant random source.
 func (s *scenarioRun) fix(name string, epoch uint64) {
-	s.w.host(name).m = New(s.config(name, Life{Epoch: epoch, Nonce: 1}))
+	s.w.host(name).m = New(s.config(name, Incarnation{Epoch: epoch, Nonce: 1}))
 }
 
-func (s *scenarioRun) config(name string, incarnation Life) Config {
-	return Config{Name: name, Life: incarnation, Rand: func() uint64 { return 1 }, RetainBytes: s.retainBytes}
+func (s *scenarioRun) config(name string, incarnation Incarnation) Config {
+	return Config{Name: name, Incarnation: incarnation, Rand: func() uint64 { return 1 }, RetainBytes: s.retainBytes}
 }
 
 func (s *scenarioRun) tables() {
@@ -172,9 +172,10 @@ func (s *scenarioRun) tables() {
 		own := slices.Sorted(maps.Keys(h.own))
 		own = slices.DeleteFunc(own, func(e string) bool { return !h.own[e] })
 		self := h.m.Self()
-		s.logf("%s@%v:%d %v", h.name, self.Life, self.Version, own)
+		s.logf("%s@%v:%d %v", h.name, self.Incarnation, self.Version, own)
 		for _, p := range h.m.Parts() {
-			s.logf("  %s@%v:%d %v %v", p.Owner, p.Life, p.Version, p.State, slices.Sorted(maps.Keys(h.routed[p.Owner])))
+			s.logf("  %s@%v:%d %v %v",
+				p.Owner, p.Incarnation, p.Version, p.State, slices.Sorted(maps.Keys(h.routed[p.Owner])))
 		}
 	}
 }

@@ -48,9 +48,9 @@ func (m *Machine) onFetchRequest(from *node, f *frame) {
 
 // servableSet returns the local copy of an incarnation's set, or nil if there is none or it has had
 // a hash mismatch.
-func (m *Machine) servableSet(owner string, incarnation Life) *crdt.Part {
+func (m *Machine) servableSet(owner string, incarnation Incarnation) *crdt.Part {
 	if owner == m.cfg.Name {
-		if incarnation == m.localSet.Life() {
+		if incarnation == m.localSet.Incarnation() {
 			return m.localSet
 		}
 		return nil
@@ -63,14 +63,14 @@ func (m *Machine) servableSet(owner string, incarnation Life) *crdt.Part {
 
 // setSummaryOf returns the summary of an incarnation's set that is sent to peers. Its version is 0
 // if the set is unknown.
-func (m *Machine) setSummaryOf(owner string, incarnation Life) setSummary {
-	if owner == m.cfg.Name && incarnation == m.localSet.Life() {
+func (m *Machine) setSummaryOf(owner string, incarnation Incarnation) setSummary {
+	if owner == m.cfg.Name && incarnation == m.localSet.Incarnation() {
 		return m.localSetSummary()
 	}
 
 	o := m.nodes[owner]
 	if o == nil || o.incarnation != incarnation {
-		return setSummary{Head: crdt.Head{Owner: owner, Life: incarnation}}
+		return setSummary{Head: crdt.Head{Owner: owner, Incarnation: incarnation}}
 	}
 	return o.advertisedSummary()
 }
@@ -103,7 +103,7 @@ func (m *Machine) deltaFrames(owner string, p *crdt.Part, from uint64) (frames [
 // snapshot. Otherwise it takes a new snapshot, and evicts the least recently used one if necessary.
 func (m *Machine) snapshotToServe(owner string, p *crdt.Part, requesterVersion uint64) *servedSnapshot {
 	for _, s := range m.servedSnapshots {
-		isSameSet := s.setOwner == owner && s.snapshot.Life() == p.Life()
+		isSameSet := s.setOwner == owner && s.snapshot.Incarnation() == p.Incarnation()
 		if isSameSet && s.snapshot.Version() > requesterVersion && p.Covers(s.snapshot.Version()) {
 			return s
 		}
@@ -127,7 +127,7 @@ func (m *Machine) snapshotToServe(owner string, p *crdt.Part, requesterVersion u
 // snapshot has been dropped, the transfer restarts with another snapshot.
 func (m *Machine) continueSnapshot(to *node, p *crdt.Part, f *frame) {
 	for _, s := range m.servedSnapshots {
-		isSameSet := s.setOwner == f.setOwner && s.snapshot.Life() == f.incarnation
+		isSameSet := s.setOwner == f.setOwner && s.snapshot.Incarnation() == f.incarnation
 		if isSameSet && s.snapshot.Version() == f.setVersion && f.firstEntryIndex <= uint64(s.snapshot.Len()) {
 			m.sendChunks(to, s, int(f.firstEntryIndex))
 			return

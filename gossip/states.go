@@ -1,7 +1,7 @@
 package gossip
 
 // This file manages the states of a peer to which this node does not route messages: Hidden, Gone,
-// Forgotten and Buried (tombstoned). The timers that advance these states run only while the peer
+// Purged and Tombstoned. The timers that advance these states run only while the peer
 // has no working link. A peer that has reconnected therefore does not expire while its set is being
 // fetched.
 
@@ -48,7 +48,7 @@ func (m *Machine) replicaExpiryTime(n *node) int64 {
 func (m *Machine) endSessions(n *node) {
 	if n.sessionsAnnounced {
 		n.sessionsAnnounced = false
-		m.emitEffect(Effect{Kind: FxGone, Name: n.name, Life: n.incarnation})
+		m.emitEffect(Effect{Kind: FxGone, Name: n.name, Incarnation: n.incarnation})
 	}
 }
 
@@ -58,7 +58,7 @@ func (m *Machine) forgetReplica(n *node) {
 	n.minRoutableVersion = max(n.minRoutableVersion, n.set.Version())
 	n.acks.refusedElements = nil // if the peer returns, its elements are fetched and checked again
 	m.dropSet(n)
-	m.setPeerState(n, Forgotten)
+	m.setPeerState(n, Purged)
 }
 
 // dropSet frees the replica of n's set, along with the pending request, buffered deltas and served

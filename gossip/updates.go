@@ -64,11 +64,11 @@ func (m *Machine) emitSingleUpdate(n *node, update *routingUpdate) {
 
 	if update.kind != 0 {
 		m.emitEffect(Effect{
-			Kind:    update.kind,
-			Name:    n.name,
-			Life:    n.incarnationForEffect(update.kind),
-			Element: update.element,
-			Version: update.setVersion,
+			Kind:        update.kind,
+			Name:        n.name,
+			Incarnation: n.incarnationForEffect(update.kind),
+			Element:     update.element,
+			Version:     update.setVersion,
 		})
 		return
 	}
@@ -82,12 +82,12 @@ func (m *Machine) emitSingleUpdate(n *node, update *routingUpdate) {
 	}
 }
 
-// incarnationForEffect returns the value of Effect.Life for an effect of kind k.
-func (n *node) incarnationForEffect(k EffectKind) Life {
+// incarnationForEffect returns the value of Effect.Incarnation for an effect of kind k.
+func (n *node) incarnationForEffect(k EffectKind) Incarnation {
 	if k == FxReached {
 		return n.incarnation
 	}
-	return Life{}
+	return Incarnation{}
 }
 
 // emitQueuedUpdates emits as many of n's queued routing updates as m.updatesLeftInStep allows.

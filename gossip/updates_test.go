@@ -15,9 +15,9 @@ import (
 // routing table ends up equal to the replica or empty.
 func TestQueuedUpdatesSurviveHidingAtAnyPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		incarnation := Life{Epoch: 1, Nonce: 1}
+		incarnation := Incarnation{Epoch: 1, Nonce: 1}
 		portion := rapid.IntRange(1, 6).Draw(t, "portion")
-		m := New(Config{Name: "a", Life: incarnation, Portion: portion})
+		m := New(Config{Name: "a", Incarnation: incarnation, Portion: portion})
 		peer := m.getOrAddNode("b")
 		peer.incarnation = incarnation
 		peer.set = crdt.NewPart(incarnation)
@@ -73,7 +73,7 @@ func TestQueuedUpdatesSurviveHidingAtAnyPoint(t *testing.T) {
 					}
 				})
 			case 1:
-				d := crdt.Delta{Life: incarnation, From: peer.set.Version()}
+				d := crdt.Delta{Incarnation: incarnation, From: peer.set.Version()}
 				for _, e := range rapid.SliceOfN(element, 1, 12).Draw(t, "changed") {
 					d.Ops = append(d.Ops, crdt.Op{Element: e, Add: rapid.Bool().Draw(t, "add")})
 				}

@@ -14,11 +14,11 @@
 //
 // # Event loops
 //
-// A [Server] runs several event loops. In each iteration, which the API calls a turn, a loop waits
-// for events, reads its mailbox, resumes work left from the previous iteration, reads each ready
-// socket once (up to [Limits.ReadBytesPerTurn]), fires timers, calls Handler.Turn and flushes its
-// output. The whole iteration uses a single timestamp. On amd64, WebSocket frames are unmasked with
-// AVX2 if the CPU has it; the build tag purego turns that off.
+// A [Server] runs several event loops. In each iteration, a loop waits for events, reads its
+// mailbox, resumes work left from the previous iteration, reads each ready socket once (up to
+// [Limits.ReadBytesPerIteration]), fires timers, calls Handler.EndIteration and flushes its output.
+// The whole iteration uses a single timestamp. On amd64, WebSocket frames are unmasked with AVX2 if
+// the CPU has it; the build tag purego turns that off.
 //
 // The loop calls Handler methods between these steps and never from within a [Loop] method, except
 // for Pressure(Full), which is called from within Send and Fanout. Closed, DialFailed and the other
@@ -38,7 +38,7 @@
 // one exception: it releases the mutex while it waits for events, if [SetLendable] has marked the
 // loop. Another loop may then take the mutex and run whole iterations, which saves a thread's
 // wakeup (loop_borrow.go). A borrower never waits for the mutex, and tries it only after its own
-// Handler.Turn has returned, so no Handler holds a lock at that time.
+// Handler.EndIteration has returned, so no Handler holds a lock at that time.
 //
 // A connection is a struct in a paged table (conn_table.go). While idle it has no goroutine and no
 // buffer. Input is read into the loop's shared buffer and unmasked in place. Only a partial frame

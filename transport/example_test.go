@@ -13,13 +13,13 @@ import (
 // echo is a minimal Handler that sends every message back.
 type echo struct{ l transport.Loop }
 
-func (e echo) Opened(transport.ConnID, *transport.Info)       {}
-func (e echo) Received(c transport.ConnID, msg []byte)        { e.l.Send(c, msg, false) }
-func (e echo) Closed(transport.ConnID, error)                 {}
-func (e echo) DialFailed(uint64, error)                       {}
-func (e echo) Pressure(c transport.ConnID, _ transport.Level) {}
-func (e echo) Woken()                                         {}
-func (e echo) Turn(now int64) (next int64, again bool)        { return 0, false }
+func (e echo) Opened(transport.ConnID, *transport.Info)        {}
+func (e echo) Received(c transport.ConnID, msg []byte)         { e.l.Send(c, msg, false) }
+func (e echo) Closed(transport.ConnID, error)                  {}
+func (e echo) DialFailed(uint64, error)                        {}
+func (e echo) Pressure(c transport.ConnID, _ transport.Level)  {}
+func (e echo) Woken()                                          {}
+func (e echo) EndIteration(now int64) (next int64, again bool) { return 0, false }
 
 func Example() {
 	s, err := transport.New(transport.Config{

@@ -82,7 +82,7 @@ func (h *hooks) Woken() {
 	}
 }
 
-func (h *hooks) Turn(now int64) (int64, bool) {
+func (h *hooks) EndIteration(now int64) (int64, bool) {
 	if h.turn != nil {
 		return h.turn(now)
 	}

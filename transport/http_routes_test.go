@@ -226,7 +226,7 @@ func TestRefusedOriginIsExplainedAndLoggedOnce(t *testing.T) {
 // proxy. A page can set that header there, although not in a WebSocket handshake.
 func TestForwardedHost(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if JudgePage(r) != nil {
+		if CheckPageOrigin(r) != nil {
 			w.WriteHeader(http.StatusForbidden)
 		}
 	})

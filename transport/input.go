@@ -45,7 +45,7 @@ func (l *loop) readIntoSharedBuffer(c *conn) {
 func (l *loop) readLimit(c *conn) int {
 	switch {
 	case c.framing == Link:
-		return l.limits.ReadBytesPerTurn
+		return l.limits.ReadBytesPerIteration
 	case l.fair.turn.conn == c:
 		return l.fair.turn.maxReadBytes
 	}
@@ -58,8 +58,8 @@ func (l *loop) readIntoConnBuffer(c *conn) {
 	saved := len(c.pendingInput)
 	c.pendingInput = l.bufferPool.grow(c.pendingInput, minBufferBytes)
 	space := c.pendingInput[saved:cap(c.pendingInput)]
-	if len(space) > l.limits.ReadBytesPerTurn {
-		space = space[:l.limits.ReadBytesPerTurn]
+	if len(space) > l.limits.ReadBytesPerIteration {
+		space = space[:l.limits.ReadBytesPerIteration]
 	}
 
 	n, again, err := readFD(int(c.fd), space)

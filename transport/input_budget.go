@@ -39,7 +39,7 @@ func (l *loop) publishInputBytes() { l.bufferedInputBytes.publish(&l.server.inpu
 // that is paused keeps the rest of its last read in memory, so full reads from thousands of paused
 // publishers would exhaust the budget.
 func (l *loop) updateReadLimit() {
-	l.maxClientReadBytes = l.limits.ReadBytesPerTurn
+	l.maxClientReadBytes = l.limits.ReadBytesPerIteration
 	if used, budget := l.server.inputBytes.Load(), l.server.maxInputBytes.Load(); used > budget/8 {
 		share := (budget - used) / 4 / int64(l.server.cfg.Loops*max(l.connTable.usedSlotCount, 1))
 		l.maxClientReadBytes = int(min(max(share, minReadBytes), int64(l.maxClientReadBytes)))

@@ -24,7 +24,7 @@ const (
 )
 
 // fairTimes are the parameters of the scheduler, in nanoseconds. The comments give them for the
-// default Limits.TurnTime.
+// default Limits.IterationTime.
 type fairTimes struct {
 	pass          int64 // 5 ms: the queue's time in one iteration
 	deferringPass int64 // 2 ms: the same once a request defers work, and the unfinished work that makes a backlog
@@ -58,7 +58,7 @@ type fairScheduler struct {
 	isActive        bool
 	overloadedAt    int64
 	backloggedAt    int64 // when deferred work last found a backlog
-	longIterationAt int64 // when the last iteration ended that exceeded Limits.TurnTime
+	longIterationAt int64 // when the last iteration ended that exceeded Limits.IterationTime
 	times           fairTimes
 	queue           fairQueue
 	turn            clientTurn

@@ -17,10 +17,10 @@ import (
 // The tests stretch the scheduler's times so much that real time does not count. A message takes
 // the time that the handler charges for it.
 const (
-	stretchedMicrosecond = int64(10 * time.Second)
-	cheapMessage         = 5 * stretchedMicrosecond
-	costlyMessage        = 100 * stretchedMicrosecond
-	stretchedTurnTime    = 5000 * stretchedMicrosecond
+	stretchedMicrosecond   = int64(10 * time.Second)
+	cheapMessage           = 5 * stretchedMicrosecond
+	costlyMessage          = 100 * stretchedMicrosecond
+	stretchedIterationTime = 5000 * stretchedMicrosecond
 )
 
 // crowd is a loop and its clients.
@@ -63,8 +63,8 @@ func newCrowd(t *testing.T) *crowd {
 	}})
 
 	w.optionalHandlers.workload = w
-	w.limits.TurnTime = time.Duration(stretchedTurnTime)
-	w.fair.times = newFairTimes(stretchedTurnTime)
+	w.limits.IterationTime = time.Duration(stretchedIterationTime)
+	w.fair.times = newFairTimes(stretchedIterationTime)
 	return w
 }
 
@@ -167,9 +167,9 @@ func TestLightClientsOvertakeHeavyOnes(t *testing.T) {
 		for range 50 {
 			before := w.received
 			w.expectReadAtOnce(light, 2)
-			if n := int64(w.received - before); n > 2*stretchedTurnTime/costlyMessage {
+			if n := int64(w.received - before); n > 2*stretchedIterationTime/costlyMessage {
 				t.Fatalf("one iteration has accepted %d costly messages from %d clients, want at most %d",
-					n, count, 2*stretchedTurnTime/costlyMessage)
+					n, count, 2*stretchedIterationTime/costlyMessage)
 			}
 		}
 
@@ -285,7 +285,7 @@ func TestHeavyClientsRestDuringABacklog(t *testing.T) {
 	for name, setBacklog := range map[string]func(*crowd){
 		"messages": func(w *crowd) { w.hasBacklog = true },
 		"deferred work": func(w *crowd) {
-			w.deferredNanos = 2 * stretchedTurnTime
+			w.deferredNanos = 2 * stretchedIterationTime
 			w.iterate()
 		},
 	} {
@@ -382,7 +382,7 @@ func TestFairQueueDeliversEverythingInOrder(t *testing.T) {
 
 func TestPausedPublishersDoNotExhaustTheInputBudget(t *testing.T) {
 	w := newCrowd(t)
-	w.limits.TurnTime = 1
+	w.limits.IterationTime = 1
 	w.server.maxInputBytes.Store(4 << 20)
 	w.onMessage = func(c *crowdClient) { w.Pause(c.id) }
 

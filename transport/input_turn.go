@@ -17,7 +17,7 @@ type Charger interface {
 	// ChargeDeferred charges the client whose message is being handled for work that will run
 	// later, or on another loop or node. It must be called from Handler.Received. unfinished
 	// returns the time of all such work that is still waiting. The loop may call it at any time,
-	// and reads heavy clients slowly while it exceeds 0.4 Limits.TurnTime.
+	// and reads heavy clients slowly while it exceeds 0.4 Limits.IterationTime.
 	ChargeDeferred(nanos int64, unfinished func() int64)
 }
 

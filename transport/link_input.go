@@ -37,7 +37,7 @@ func (l *loop) readLinks() {
 		}
 	}
 
-	l.iterationDeadline = Nanotime() + int64(l.limits.TurnTime) // busy links must not use up the clients' time
+	l.iterationDeadline = Nanotime() + int64(l.limits.IterationTime) // busy links must not use up the clients' time
 }
 
 // serveLink writes the backlog of a link and reads its input, without waiting for the poller to
@@ -55,7 +55,7 @@ func (l *loop) serveLink(c *conn) (isBehind bool) {
 
 		before := l.counters.bytesIn
 		l.onReadable(c)
-		isBehind = l.counters.bytesIn-before >= uint64(l.limits.ReadBytesPerTurn)/2
+		isBehind = l.counters.bytesIn-before >= uint64(l.limits.ReadBytesPerIteration)/2
 		if l.counters.bytesIn == before || Nanotime() > l.iterationDeadline {
 			break
 		}

@@ -6,7 +6,7 @@ type Mover interface {
 	// Move hands an idle link connection to another loop of the same server. That loop's handler
 	// gets Opened with Info.Tag set to tag, and this one gets no Closed. Move returns false, and
 	// changes nothing, if the connection has buffered data or uses QUIC. It may only be called from
-	// Handler.Turn.
+	// Handler.EndIteration.
 	Move(c ConnID, to Loop, tag uint64) bool
 }
 

@@ -234,7 +234,7 @@ func TestWake(t *testing.T) {
 	}
 }
 
-// TestHandlerDeadline checks that Turn is called again at the deadline that it returned.
+// TestHandlerDeadline checks that EndIteration is called again at the deadline that it returned.
 func TestHandlerDeadline(t *testing.T) {
 	h := &hooks{}
 	done := make(chan bool, 1)

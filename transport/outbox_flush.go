@@ -155,7 +155,7 @@ func (l *loop) flushAtLeast(conns int, bytes uint64) {
 // saturated loop keep up. It gets more once the output is growing too fast.
 func (l *loop) flushDeadline(now int64) int64 {
 	const minimumFlushNanos = 1e6 // the approximate time that the flush has already taken
-	inputNanos := min(now-l.now-minimumFlushNanos, 2*int64(l.limits.TurnTime))
+	inputNanos := min(now-l.now-minimumFlushNanos, 2*int64(l.limits.IterationTime))
 	if l.arena.flushQueue.round.overloadLevel > 0 {
 		return now + 2*inputNanos
 	}

@@ -253,7 +253,7 @@ func TestLinkIsReadInEverySaturatedIteration(t *testing.T) {
 		}
 	}})
 	l.optionalHandlers.linkActivity = &reads
-	l.limits.TurnTime = 1
+	l.limits.IterationTime = 1
 
 	connect := func(f Framing) (id ConnID, remote int) {
 		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)

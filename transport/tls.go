@@ -143,7 +143,7 @@ type tlsBuffers struct {
 // readTLS reads from a TLS connection once and delivers the complete messages.
 func (l *loop) readTLS(c *conn) {
 	if l.tlsBuffers.receivedCiphertext == nil {
-		l.tlsBuffers.receivedCiphertext = make([]byte, l.limits.ReadBytesPerTurn)
+		l.tlsBuffers.receivedCiphertext = make([]byte, l.limits.ReadBytesPerIteration)
 	}
 
 	n, wouldBlock, err := readFD(int(c.fd), l.tlsBuffers.receivedCiphertext[:l.readLimit(c)])

@@ -136,7 +136,7 @@ func TestTheClientMayCloseFirst(t *testing.T) {
 // TestOctalBatches covers autobahn-python, which terminates batched messages with 0x18 and expects
 // the same in return.
 func TestOctalBatches(t *testing.T) {
-	s := serve(t, Config{Limits: Limits{TurnTime: patience}}, nil) // a late iteration splits a batch
+	s := serve(t, Config{Limits: Limits{IterationTime: patience}}, nil) // a late iteration splits a batch
 	for _, end := range []string{"\x18", "\x1e"} {
 		c := upgrade1(t, s.Addrs()[0], "wamp.2.json.batched")
 		batch := []byte("[1]" + end + "[2,3]" + end)

@@ -234,7 +234,7 @@ func TestSetLimit(t *testing.T) {
 // Batched subprotocols preserve order and send at least one frame per iteration. An empty or
 // malformed batch fails the connection.
 func TestBAT01to05(t *testing.T) {
-	s := serve(t, Config{Limits: Limits{TurnTime: patience}}, nil) // a late iteration splits a batch
+	s := serve(t, Config{Limits: Limits{IterationTime: patience}}, nil) // a late iteration splits a batch
 	for protocol, test := range map[string]struct {
 		op    ws.OpCode
 		batch string
@@ -263,9 +263,9 @@ func TestBAT01to05(t *testing.T) {
 	}
 }
 
-// A message sent just before Close is flushed only after Turn, because Turn hands over the state
-// that the client may rely on once it has read the message.
-func TestFinalMessageIsFlushedAfterHandlerTurn(t *testing.T) {
+// A message sent just before Close is flushed only after EndIteration, because EndIteration hands
+// over the state that the client may rely on once it has read the message.
+func TestFinalMessageIsFlushedAfterEndIteration(t *testing.T) {
 	for _, protocol := range []string{"wamp.2.json", "wamp.2.json.batched"} {
 		h := &hooks{}
 		var closing ConnID

@@ -90,7 +90,7 @@ func (r *SessionReader) AdmitEvent(f *wire.Frame, id uint64) bool {
 	}
 
 	verdict := deliver
-	if f.Flags&wire.FlagOnceStream != 0 && !o.isUnbuffered {
+	if f.Flags&wire.FlagOnceSequence != 0 && !o.isUnbuffered {
 		verdict = r.cachedDeliveryVerdict(f)
 	}
 	switch {
@@ -111,7 +111,7 @@ func (r *SessionReader) AdmitEvent(f *wire.Frame, id uint64) bool {
 	case alreadyDelivered:
 		return false
 	case mayHaveBeenSkipped:
-		if x := r.onceStreams.find(f.Once.Stream, s); x != nil && !x.mayLack(id, f.Once.N) {
+		if x := r.onceSequences.find(f.Once.Sequence, s); x != nil && !x.mayLack(id, f.Once.N) {
 			return false
 		}
 		r.reportOutOfOrder(id)

@@ -14,7 +14,7 @@ type crowd struct {
 	readers   []*SessionReader
 	positions [][]byte
 	frame     wire.Frame
-	writers   uint64 // the number of streams so far
+	writers   uint64 // the number of sequences so far
 
 	eventsSincePosition         []int
 	stepBytes, largestStepBytes int // of positions
@@ -48,24 +48,24 @@ func (c *crowd) SendPosition(r *SessionReader, position []byte, _ []Gap) {
 	c.largestStepBytes = max(c.largestStepBytes, c.stepBytes)
 }
 
-func (c *crowd) beginPublication(stream, seq uint64) *wire.Frame {
+func (c *crowd) beginPublication(sequence, seq uint64) *wire.Frame {
 	c.stepBytes = 0
 	c.frame = wire.Frame{
 		Kind:   wire.Publish,
-		Flags:  wire.FlagInReplayBuffer | wire.FlagOnceStream,
+		Flags:  wire.FlagInReplayBuffer | wire.FlagOnceSequence,
 		Node:   c.store.Source().Node,
 		Number: c.store.NextPublicationNumber(),
-		Once:   wire.OnceStreamPosition{Stream: stream, N: seq},
+		Once:   wire.OnceSequencePosition{Sequence: sequence, N: seq},
 	}
 	c.store.BeginLivePublication(c.now, 0, &c.frame)
 	return &c.frame
 }
 
-func (c *crowd) say(stream, seq uint64) {
-	f := c.beginPublication(stream, seq)
+func (c *crowd) say(sequence, seq uint64) {
+	f := c.beginPublication(sequence, seq)
 	for i, r := range c.readers {
 		if !r.AdmitEvent(f, 1) {
-			c.t.Fatalf("viewer %d lacks event %d of stream %d", i, seq, stream)
+			c.t.Fatalf("viewer %d lacks event %d of stream %d", i, seq, sequence)
 		}
 
 		c.eventsSincePosition[i]++
@@ -114,7 +114,7 @@ func (c *crowd) reconnectWith(i int, p *Position) {
 }
 
 func (c *crowd) storedStates() (n int) {
-	for _, x := range c.store.streamStates.states {
+	for _, x := range c.store.sequenceStates.states {
 		if x != nil {
 			n++
 		}
@@ -171,7 +171,7 @@ func TestCrowdGetsItsPositionsInBoundedSteps(t *testing.T) {
 	}
 }
 
-func TestCrowdSharesItsStreams(t *testing.T) {
+func TestCrowdSharesItsSequences(t *testing.T) {
 	const viewers, writers = 50, 1000
 	c := newCrowd(t, viewers)
 	expectSharing := func(after string) {
@@ -190,7 +190,7 @@ func TestCrowdSharesItsStreams(t *testing.T) {
 	c.settle()
 	expectSharing("resumes at different times")
 
-	c.store.recentStreams.latestLoss++
+	c.store.recentSequences.latestLoss++
 	for _, r := range c.readers {
 		r.ReportOrphanedRetries(c.now, 1, func() []wire.PublicationKey { return nil })
 	}
@@ -207,7 +207,7 @@ func (c *crowd) writersInTurn(writers uint64) func() {
 		n++
 	}
 
-	for range 2 * maxStreamListLength { // until the lists have their final size
+	for range 2 * maxSequenceListLength { // until the lists have their final size
 		next()
 	}
 	return next

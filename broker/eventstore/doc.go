@@ -91,33 +91,34 @@
 // Checks: "PUBLISHED has the promised copies", "no unannounced losses", TestStalledNodeIsNoWitness,
 // TestSurveyBeforeLastAcknowledgementIsNotFinal, TestNodeDiesBeforeNewReplicasCatchUp.
 //
-// 4. The events of an x_once stream reach a reader once and in order, even from several sources.
+//  4. The events of a publisher sequence reach a reader once and in order, even from several
+//     sources.
 //
-// Exceptions: the invariant holds for maxStreamsPerReader streams, and across a reconnect within
-// the exceptions of invariant 5. Subscriptions that are not kept get each event once, but possibly
-// late (repeats.go, values.go).
+// Exceptions: the invariant holds for maxSequencesPerReader sequences, and across a reconnect
+// within the exceptions of invariant 5. Subscriptions that are not kept get each event once, but
+// possibly late (repeats.go, values.go).
 //
-// A reader remembers the highest number that it has delivered of each stream, and delivers nothing
-// at or below it (streams.go). That alone would drop an event that a later one has overtaken. So
-// each publication names the sources that its publisher used before (once.go), and waits until the
-// reader has read those that far (predecessors.go). If the wait times out, the reader records the
-// range that it has skipped, and the notice out_of_order replaces any event in it. Floors apply the
-// same rule to events that a subscription got from a history (floors.go). Readers share equal
-// states, but never change a shared one (streams_table.go).
+// A reader remembers the highest number that it has delivered of each sequence, and delivers
+// nothing at or below it (sequences.go). That alone would drop an event that a later one has
+// overtaken. So each publication names the sources that its publisher used before (once.go), and
+// waits until the reader has read those that far (predecessors.go). If the wait times out, the
+// reader records the range that it has skipped, and the notice out_of_order replaces any event in
+// it. Floors apply the same rule to events that a subscription got from a history (floors.go).
+// Readers share equal states, but never change a shared one (sequences_table.go).
 //
 // Checks: "no duplicates", "no reorderings", "live events join the past", TestPublisherMovesTwice,
-// TestSharedStreamsAgainstAListPerViewer.
+// TestSharedSequencesAgainstAListPerViewer.
 //
 //  5. A client's last position, and the ids of the events that it has received since, restore its
 //     reader on any node.
 //
-// Exceptions: a compact position holds only maxStreamsInCompactPosition streams, and the reader
+// Exceptions: a compact position holds only maxSequencesInCompactPosition sequences, and the reader
 // recalls the others as far as the replay buffers of reachable nodes have them (recall.go). Release
-// 0.12 restores at most maxListedStreams. The other streams share maxSeenEntriesInPosition with the
-// seen events that a replay has not reached. A retry in a missing stream can arrive twice or out of
-// order.
+// 0.12 restores at most maxListedSequences. The other sequences share maxSeenEntriesInPosition with
+// the seen events that a replay has not reached. A retry in a missing sequence can arrive twice or
+// out of order.
 //
-// A position holds the cursors, the streams and the floors (position.go). It travels on the same
+// A position holds the cursors, the sequences and the floors (position.go). It travels on the same
 // connection as the events, so it is never ahead of what the client has, and the reported ids
 // (ids.go) cover the distance by which it is behind. Gap notices travel with a position, so a
 // broken connection loses both or neither. A position lists a subscription before SUBSCRIBED, and a
@@ -138,7 +139,7 @@
 //
 // Exceptions: events within about one round trip of each other may be swapped. The order ends at
 // the limits of merge_wait.go, and does not cover an unreachable source's later events. The order
-// of an x_once stream takes precedence.
+// of a publisher sequence takes precedence.
 //
 // Each record has a time on its node's monotonic clock. A page carries the ages of its records and
 // a reading of that clock, which lies between the request and the response. That bounds the offset

@@ -8,7 +8,8 @@ import (
 
 // A subscription starts when the sources have confirmed it, which a far or frozen node delays. An
 // early subscription gets events during that wait, as an ordinary one would. They pass through the
-// reader, so they share the order and the x_once streams of the session's other kept subscriptions.
+// reader, so they share the order and the publisher sequences of the session's other kept
+// subscriptions.
 //
 // Positions omit an early subscription, because its start is not known yet. If the connection
 // breaks, the client lists the subscription in its resume call all the same. The next node then

@@ -6,9 +6,10 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-// A reader discards a publication if the client has a later one of the same x_once stream from an
-// earlier session. A subscription is exposed to that loss, and gets a notice, unless it began after
-// the client had received the later event: the publication is then older than the subscription.
+// A reader discards a publication if the client has a later one of the same publisher sequence from
+// an earlier session. A subscription is exposed to that loss, and gets a notice, unless it began
+// after the client had received the later event: the publication is then older than the
+// subscription.
 //
 // A position carries that order to the next session as markers among its seen events:
 //
@@ -23,7 +24,7 @@ import (
 const orderMarker = 1 << 63
 
 // mayLackPredecessorOfSeenEvent reports whether a subscription needs a notice about f, which
-// precedes, in its stream, an event of the client's earlier sessions.
+// precedes, in its sequence, an event of the client's earlier sessions.
 func (r *SessionReader) mayLackPredecessorOfSeenEvent(id uint64, f *wire.Frame) bool {
 	seen := &r.receivedEvents
 	if i, ok := r.subscriptionIndexByID[id]; ok && r.subscriptions[i].addedAtVersion > seen.exposedUpToVersion {
@@ -35,14 +36,14 @@ func (r *SessionReader) mayLackPredecessorOfSeenEvent(id uint64, f *wire.Frame) 
 		return true
 	}
 
-	ids := r.store.idGeneratorOf(f.Once.Stream)
+	ids := r.store.idGeneratorOf(f.Once.Sequence)
 	for i, e := range seen.entries {
 		if e.reportedAt > precededUpTo {
 			continue
 		}
 
 		one := seenEventSet{entries: seen.entries[i : i+1]}
-		if e.Publication == f.ID || one.highestSeenOfStream(ids, f.Once.N) > f.Once.N {
+		if e.Publication == f.ID || one.highestSeenOfSequence(ids, f.Once.N) > f.Once.N {
 			return false
 		}
 	}

@@ -150,7 +150,7 @@ func (s *Store) updateSourceNode(o *sourceNode, n Node) {
 	}
 
 	if previous.Up && (!n.Up || ended) && !n.Left {
-		s.orphanStreamsOf(o)
+		s.orphanSequencesOf(o)
 	}
 
 	o.Node = n
@@ -186,7 +186,7 @@ func (s *Store) updateSourceNode(o *sourceNode, n Node) {
 
 func (s *Store) removeSourceNode(o *sourceNode) {
 	if o.Up {
-		s.orphanStreamsOf(o)
+		s.orphanSequencesOf(o)
 	}
 
 	o.Up = false

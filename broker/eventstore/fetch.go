@@ -287,7 +287,7 @@ func (s *Store) applyPageSlice(f *sourceFeed, p *fetchResponsePage, budget Posit
 		case c.isRemoved:
 			continue
 		case c.recall.isActive:
-			c.reader.recallStreams(c, p, result)
+			c.reader.recallSequences(c, p, result)
 		case requested.adaptResult(c, p, result, fromSource):
 			c.reader.applyFetchResponse(c, p, result, fromSource)
 		default:

@@ -12,10 +12,10 @@ import (
 // kleeblatt.session.last, and live, before it becomes kept. Floors keep the retries and delayed
 // copies of those events from following them.
 //
-//  1. A result gives a kept subscription a floor in each x_once stream, at the stream's latest
-//     event in the result. The subscription gets nothing at or below it. The result is the end of
-//     the history, so a lower event is in the result or precedes it. If that is uncertain, because
-//     the result is incomplete or has skipped a replay, a gap notice replaces the event.
+//  1. A result gives a kept subscription a floor in each publisher sequence, at the sequence's
+//     latest event in the result. The subscription gets nothing at or below it. The result is the
+//     end of the history, so a lower event is in the result or precedes it. If that is uncertain,
+//     because the result is incomplete or has skipped a replay, a gap notice replaces the event.
 //  2. An ordinary subscription only skips the events of the result themselves. It has no gap
 //     notices, and an earlier handler that shares it may still need the lower events. Events
 //     without x_once are skipped in the same way, and a kept subscription also skips their source's
@@ -24,7 +24,7 @@ import (
 //     (floors_inherit.go).
 //  4. The floors of recent events travel in the position (floors_position.go, floors_age.go).
 //
-// A floor belongs to one subscription, because a stream spans topics: its lower events on other
+// A floor belongs to one subscription, because a sequence spans topics: its lower events on other
 // topics may be in transit.
 
 const (
@@ -44,7 +44,7 @@ type Subscriber struct {
 	SessionSlot  uint32
 }
 
-// floor hides the numbers in (after, upTo] of one stream.
+// floor hides the numbers in (after, upTo] of one sequence.
 type floor struct {
 	id          uint64 // see Floors.idOf
 	after, upTo uint64 // after is 0 unless the floor is inherited
@@ -87,23 +87,23 @@ func (s *Store) Floors() *Floors { return &s.floors }
 // IsEmpty reports whether no subscriber has any state.
 func (fl *Floors) IsEmpty() bool { return fl.size == 0 && len(fl.deliveries.serialAtStart) == 0 }
 
-// idOf returns the id of a floor. It hides the stream from the client, and differs from the
-// stream's pseudonym because a subscription id is never 0.
-func (fl *Floors) idOf(subscription, stream uint64, isInherited bool) uint64 {
+// idOf returns the id of a floor. It hides the sequence from the client, and differs from the
+// sequence's pseudonym because a subscription id is never 0.
+func (fl *Floors) idOf(subscription, sequence uint64, isInherited bool) uint64 {
 	word := hashDomainPseudonym | subscription
 	if isInherited {
 		word |= 1 << 61
 	}
-	return sipHash([2]uint64{stream, fl.store.publicationIDKey}, word)
+	return sipHash([2]uint64{sequence, fl.store.publicationIDKey}, word)
 }
 
 // floorOver returns the floor of the given kind that hides a publication, or nil.
 func (fl *Floors) floorOver(x *floorSet, k wire.PublicationKey, isInherited bool) *floor {
-	if len(x.floors) == 0 || k.Stream == 0 || (isInherited && !x.hasInherited) {
+	if len(x.floors) == 0 || k.Sequence == 0 || (isInherited && !x.hasInherited) {
 		return nil
 	}
 
-	id := fl.idOf(x.Subscription, k.Stream, isInherited)
+	id := fl.idOf(x.Subscription, k.Sequence, isInherited)
 	i, found := slices.BinarySearchFunc(x.floors, id, func(f floor, id uint64) int { return cmp.Compare(f.id, id) })
 	if !found || k.N <= x.floors[i].after || k.N > x.floors[i].upTo {
 		return nil
@@ -147,7 +147,7 @@ func (fl *Floors) check(to Subscriber, f *wire.Frame) (isHidden, mayBeLost bool)
 	// A held copy is hidden if the result had its original, or only later events.
 	k := f.OriginalKey()
 	i, found := x.searchReturned(k)
-	if found || (f.IsHeldCopy() && i < len(x.returned) && x.returned[i].Stream == k.Stream) {
+	if found || (f.IsHeldCopy() && i < len(x.returned) && x.returned[i].Sequence == k.Sequence) {
 		return true, false
 	}
 
@@ -236,7 +236,7 @@ func (fl *Floors) finishUpdate(x *floorSet) {
 	}
 	x.floors = merged
 
-	x.expiresAt = fl.store.now + onceStreamRetention
+	x.expiresAt = fl.store.now + onceSequenceRetention
 	fl.inExpiryOrder.MoveToBack(x.element)
 
 	fl.size -= x.size

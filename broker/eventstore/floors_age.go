@@ -10,10 +10,10 @@ const (
 	// timestamps still decide which floors fit a position.
 	maxUnprovenAge = minute
 	// floorTravelTime is the age up to which positions carry a floor.
-	floorTravelTime = onceStreamRetention + maxUnprovenAge
+	floorTravelTime = onceSequenceRetention + maxUnprovenAge
 
 	progressSampleInterval = minute
-	progressSampleCount    = int(onceStreamRetention/progressSampleInterval) + 1
+	progressSampleCount    = int(onceSequenceRetention/progressSampleInterval) + 1
 )
 
 // progressSamples holds earlier values of sourceFeed.receivedUpTo, the oldest first. Consecutive
@@ -33,16 +33,16 @@ func (s *Store) sampleFeedProgress() {
 	}
 }
 
-// isKnownToBeOld reports whether an event of p was published at least onceStreamRetention ago.
+// isKnownToBeOld reports whether an event of p was published at least onceSequenceRetention ago.
 func (s *Store) isKnownToBeOld(p *Past, e PastEvent) bool {
 	f := s.feedOf(e.Source)
 	if f == nil {
 		// The source has ended before this node started, or long enough ago to be forgotten. If it
 		// were still running out of this node's reach, the result would be incomplete.
-		return !p.IsIncomplete && len(s.nodeList) > 0 && s.now-s.nodeList[0].Started >= onceStreamRetention
+		return !p.IsIncomplete && len(s.nodeList) > 0 && s.now-s.nodeList[0].Started >= onceSequenceRetention
 	}
 
-	hasEndedLongAgo := f.node.Ended && s.now-f.node.EndedAt >= onceStreamRetention
+	hasEndedLongAgo := f.node.Ended && s.now-f.node.EndedAt >= onceSequenceRetention
 	return e.Number <= f.earlierProgress[0] || (hasEndedLongAgo && !p.IsIncomplete)
 }
 

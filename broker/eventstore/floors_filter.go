@@ -20,7 +20,7 @@ type floorFilter struct {
 	slots [floorFilterSlots]floorBound
 
 	// The floor ids of the latest publication, which are the same for all its subscribers.
-	latest                      subscriptionStream
+	latest                      subscriptionSequence
 	latestID, latestInheritedID uint64
 }
 
@@ -57,8 +57,8 @@ func (fl *Floors) addToFilter(x *floorSet) {
 		raise(f.id, f.upTo)
 	}
 	for _, e := range x.returned {
-		if e.Stream != 0 {
-			raise(fl.idOf(x.Subscription, e.Stream, false), e.N)
+		if e.Sequence != 0 {
+			raise(fl.idOf(x.Subscription, e.Sequence, false), e.N)
 		}
 	}
 }
@@ -71,14 +71,14 @@ func (fl *Floors) isAboveAllFloors(subscription uint64, f *wire.Frame) bool {
 		return false
 	}
 	k := f.Key()
-	if k.Stream == 0 || f.IsHeldCopy() {
+	if k.Sequence == 0 || f.IsHeldCopy() {
 		return false
 	}
 
-	if current := (subscriptionStream{subscription, k.Stream}); current != t.latest {
+	if current := (subscriptionSequence{subscription, k.Sequence}); current != t.latest {
 		t.latest = current
-		t.latestID = fl.idOf(subscription, k.Stream, false)
-		t.latestInheritedID = fl.idOf(subscription, k.Stream, true)
+		t.latestID = fl.idOf(subscription, k.Sequence, false)
+		t.latestInheritedID = fl.idOf(subscription, k.Sequence, true)
 	}
 	return k.N > max(t.slots[t.latestID%floorFilterSlots].upTo, t.slots[t.latestInheritedID%floorFilterSlots].upTo)
 }

@@ -12,7 +12,7 @@ func TestFloorFilterChangesNoResult(t *testing.T) {
 	c := newCrowd(t, 2*minSetsForFloorFilter)
 	floors := c.store.Floors()
 	randomKey := func() wire.PublicationKey {
-		return wire.PublicationKey{Stream: 1 + random.Uint64N(200), N: 1 + random.Uint64N(5)}
+		return wire.PublicationKey{Sequence: 1 + random.Uint64N(200), N: 1 + random.Uint64N(5)}
 	}
 
 	shortcuts := 0
@@ -26,7 +26,7 @@ func TestFloorFilterChangesNoResult(t *testing.T) {
 		floors.RecordPast(c.now, to, r, Past{Events: []PastEvent{{PublicationKey: randomKey()}}})
 
 		k := randomKey()
-		f := c.beginPublication(k.Stream, k.N)
+		f := c.beginPublication(k.Sequence, k.N)
 		if floors.isAboveAllFloors(1, f) {
 			shortcuts++
 		}

@@ -4,20 +4,20 @@ import "kleeblatt/internal/route/wire"
 
 // When an ordinary subscription becomes kept, its reader takes over from the worker's record of
 // repeats (repeats.go). That record knows neither topics nor subscribers, so the worker also notes
-// how far each stream was delivered on each subscription. The subscriber inherits a floor for each
-// stream that has delivered to it. Such a floor only hides what the worker would take for a repeat,
-// so it costs an earlier handler no event.
+// how far each sequence was delivered on each subscription. The subscriber inherits a floor for
+// each sequence that has delivered to it. Such a floor only hides what the worker would take for a
+// repeat, so it costs an earlier handler no event.
 
 // maxOrdinaryDeliveries is the capacity of each of the two generations of ordinaryDeliveries. If a
-// pair of a subscription and a stream has been dropped, a retry can arrive twice.
+// pair of a subscription and a sequence has been dropped, a retry can arrive twice.
 const maxOrdinaryDeliveries = 1 << 15
 
-// ordinaryDeliveries holds the latest delivery of each x_once stream to the ordinary subscribers of
-// each subscription.
+// ordinaryDeliveries holds the latest delivery of each publisher sequence to the ordinary
+// subscribers of each subscription.
 type ordinaryDeliveries struct {
 	current, previous deliveryGeneration
 	latestSerial      uint64
-	lastUsed          *streamDelivery // an element of current.deliveries, or nil
+	lastUsed          *sequenceDelivery // an element of current.deliveries, or nil
 	// serialAtStart holds latestSerial from the time when a subscriber began, unless its
 	// subscription had no deliveries then.
 	serialAtStart map[Subscriber]uint64
@@ -26,15 +26,15 @@ type ordinaryDeliveries struct {
 // deliveryGeneration links the deliveries of each subscription in a list. A reference is an index
 // plus 1, or 0 for none.
 type deliveryGeneration struct {
-	deliveries          []streamDelivery
-	byKey               map[subscriptionStream]int32
+	deliveries          []sequenceDelivery
+	byKey               map[subscriptionSequence]int32
 	firstBySubscription map[uint64]int32
 }
 
-type subscriptionStream struct{ subscription, stream uint64 }
+type subscriptionSequence struct{ subscription, sequence uint64 }
 
-type streamDelivery struct {
-	subscriptionStream
+type sequenceDelivery struct {
+	subscriptionSequence
 	seq, serial uint64
 	at          int64
 	next        int32
@@ -54,10 +54,10 @@ func (fl *Floors) AddSubscriber(to Subscriber) {
 }
 
 // RecordOrdinaryDelivery records that an ordinary subscriber gets an x_once publication.
-func (fl *Floors) RecordOrdinaryDelivery(now int64, subscription uint64, o *wire.OnceStreamPosition) {
+func (fl *Floors) RecordOrdinaryDelivery(now int64, subscription uint64, o *wire.OnceSequencePosition) {
 	d := &fl.deliveries
-	k := subscriptionStream{subscription, o.Stream}
-	if d.lastUsed == nil || d.lastUsed.subscriptionStream != k {
+	k := subscriptionSequence{subscription, o.Sequence}
+	if d.lastUsed == nil || d.lastUsed.subscriptionSequence != k {
 		d.lastUsed = d.getOrCreate(k)
 	}
 
@@ -67,7 +67,7 @@ func (fl *Floors) RecordOrdinaryDelivery(now int64, subscription uint64, o *wire
 	d.lastUsed.at = now
 }
 
-func (d *ordinaryDeliveries) getOrCreate(k subscriptionStream) *streamDelivery {
+func (d *ordinaryDeliveries) getOrCreate(k subscriptionSequence) *sequenceDelivery {
 	g := &d.current
 	if ref := g.byKey[k]; ref != 0 {
 		return &g.deliveries[ref-1]
@@ -81,12 +81,12 @@ func (d *ordinaryDeliveries) getOrCreate(k subscriptionStream) *streamDelivery {
 	}
 
 	if g.byKey == nil {
-		g.byKey = map[subscriptionStream]int32{}
+		g.byKey = map[subscriptionSequence]int32{}
 		g.firstBySubscription = map[uint64]int32{}
 	}
 
 	g.deliveries = append(g.deliveries,
-		streamDelivery{subscriptionStream: k, next: g.firstBySubscription[k.subscription]})
+		sequenceDelivery{subscriptionSequence: k, next: g.firstBySubscription[k.subscription]})
 	ref := int32(len(g.deliveries))
 	g.byKey[k] = ref
 	g.firstBySubscription[k.subscription] = ref
@@ -95,8 +95,8 @@ func (d *ordinaryDeliveries) getOrCreate(k subscriptionStream) *streamDelivery {
 
 // InheritFloors gives a subscription that was ordinary until now the floors for the events that it
 // has had. The host calls it directly before AddSubscription. awaitedAfter returns the number above
-// which the subscription awaits the retries of a stream.
-func (r *SessionReader) InheritFloors(now int64, id uint64, awaitedAfter func(stream uint64) uint64) {
+// which the subscription awaits the retries of a sequence.
+func (r *SessionReader) InheritFloors(now int64, id uint64, awaitedAfter func(sequence uint64) uint64) {
 	if r.HasSubscription(id) || r.isClosed {
 		return
 	}
@@ -110,16 +110,16 @@ func (r *SessionReader) InheritFloors(now int64, id uint64, awaitedAfter func(st
 	start := t.deliveries.serialAtStart[to]
 	for _, g := range []*deliveryGeneration{&t.deliveries.current, &t.deliveries.previous} {
 		first := g.firstBySubscription[id]
-		for ref := first; ref != 0 && len(inherited) < maxStreamsPerReader; ref = g.deliveries[ref-1].next {
+		for ref := first; ref != 0 && len(inherited) < maxSequencesPerReader; ref = g.deliveries[ref-1].next {
 			d := &g.deliveries[ref-1]
-			if d.serial <= start || now-d.at >= onceStreamRetention {
+			if d.serial <= start || now-d.at >= onceSequenceRetention {
 				continue
 			}
 
-			seen := s.recentStreams.get(d.stream)
-			if upTo := min(d.seq, awaitedAfter(d.stream)); upTo > 0 {
+			seen := s.recentSequences.get(d.sequence)
+			if upTo := min(d.seq, awaitedAfter(d.sequence)); upTo > 0 {
 				inherited = append(inherited, floor{
-					id:          t.idOf(id, d.stream, true),
+					id:          t.idOf(id, d.sequence, true),
 					after:       seen.highestOvertakenUpTo(upTo),
 					upTo:        upTo,
 					eventAt:     d.at,
@@ -152,7 +152,7 @@ func (r *SessionReader) reportUnrecordedInheritance(id uint64, covered func() []
 
 	coveredUpTo := map[uint64]uint64{}
 	for _, k := range covered() {
-		coveredUpTo[t.idOf(id, k.Stream, true)] = k.N
+		coveredUpTo[t.idOf(id, k.Sequence, true)] = k.N
 	}
 
 	hasChanged := false

@@ -19,7 +19,7 @@ type Past struct {
 	Events []PastEvent
 	// UnreachableSources has the highest publication number in Events of each source that the
 	// subscription has not read so far.
-	UnreachableSources []wire.OnceStreamDependency
+	UnreachableSources []wire.OnceSequenceDependency
 	IsIncomplete       bool
 	NowMillis          int64 // the Unix time by the median of the nodes' clocks
 }
@@ -65,16 +65,16 @@ func (fl *Floors) RecordPast(now int64, to Subscriber, r *SessionReader, p Past)
 	}
 }
 
-// convertReturnedToFloors replaces the returned events of each stream with a floor.
+// convertReturnedToFloors replaces the returned events of each sequence with a floor.
 func (fl *Floors) convertReturnedToFloors(x *floorSet) {
-	var withoutStream []returnedEvent
+	var withoutSequence []returnedEvent
 	for i, e := range x.returned {
 		switch {
-		case e.Stream == 0:
-			withoutStream = append(withoutStream, e)
-		case i == len(x.returned)-1 || x.returned[i+1].Stream != e.Stream:
+		case e.Sequence == 0:
+			withoutSequence = append(withoutSequence, e)
+		case i == len(x.returned)-1 || x.returned[i+1].Sequence != e.Sequence:
 			x.floors = append(x.floors, floor{
-				id:          fl.idOf(x.Subscription, e.Stream, false),
+				id:          fl.idOf(x.Subscription, e.Sequence, false),
 				upTo:        e.N,
 				eventAt:     e.eventAt,
 				reportsLoss: x.returnedMayHaveHoles,
@@ -82,7 +82,7 @@ func (fl *Floors) convertReturnedToFloors(x *floorSet) {
 		}
 	}
 
-	x.returned = withoutStream
+	x.returned = withoutSequence
 	x.returnedMayHaveHoles = false
 }
 
@@ -96,7 +96,7 @@ func (r *SessionReader) skipUnreachableSources(x *floorSet, p *Past) (hasChanged
 		feed := s.feedOf(d.Source)
 		switch {
 		case c == nil && (feed == nil || !feed.sourceHasShutDown):
-			id := s.floors.idOf(x.Subscription, streamOfSource(d.Source), false)
+			id := s.floors.idOf(x.Subscription, sequenceOfSource(d.Source), false)
 			x.floors = append(x.floors, floor{id: id, upTo: d.Number, eventAt: s.now - s.ageOfLatestFrom(p, d.Source)})
 		case c != nil && !c.sourceFullyRead && d.Number > max(c.publicationNumber, c.skipUpTo[x.Subscription]):
 			c.setSkipUpTo(x.Subscription, d.Number)
@@ -122,8 +122,9 @@ func (s *Store) ageOfLatestFrom(p *Past, source wire.Source) int64 {
 	return 0
 }
 
-// streamOfSource returns the stream under which a floor counts the publication numbers of a source.
-func streamOfSource(source wire.Source) uint64 {
+// sequenceOfSource returns the sequence under which a floor counts the publication numbers of a
+// source.
+func sequenceOfSource(source wire.Source) uint64 {
 	return sipHash([2]uint64{source.Node}, uint64(source.Worker))
 }
 
@@ -135,6 +136,6 @@ func (fl *Floors) checkSource(to Subscriber, f *wire.Frame) (isHidden, mayBeLost
 		return false, false
 	}
 
-	over := fl.floorOver(x, wire.PublicationKey{Stream: streamOfSource(f.Source()), N: f.Number}, false)
+	over := fl.floorOver(x, wire.PublicationKey{Sequence: sequenceOfSource(f.Source()), N: f.Number}, false)
 	return over != nil, over != nil && f.Number < over.upTo
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Release 0.7 rejects a position with new fields, but passes on the streams that it does not know.
-// A floor is therefore written as a stream:
+// Release 0.7 rejects a position with new fields, but passes on the sequences that it does not
+// know. A floor is therefore written as a sequence:
 //
 //	id                    floor.id
 //	highestDeliveredSeq   floor.upTo
@@ -15,7 +15,7 @@ import (
 //	skippedUpTo           floor.after, shifted left by floorFlagBits, and the flags
 //	lastUsedAt            floor.eventAt
 const (
-	floorMarker          = 1 << 55 // above all stream numbers and subscription ids
+	floorMarker          = 1 << 55 // above all sequence numbers and subscription ids
 	floorFlagReportsLoss = 1 << 0
 	floorFlagInherited   = 1 << 1
 	floorFlagBits        = 2
@@ -101,8 +101,8 @@ func (r *SessionReader) floorsForPosition(limit int) []travelingFloor {
 	return t.list[:min(len(t.list), limit)]
 }
 
-func (f travelingFloor) asStream() streamEntry {
-	x := streamEntry{
+func (f travelingFloor) asSequence() sequenceEntry {
+	x := sequenceEntry{
 		id:                  f.id,
 		highestDeliveredSeq: f.upTo,
 		skippedAfter:        floorMarker | f.subscription,
@@ -118,20 +118,20 @@ func (f travelingFloor) asStream() streamEntry {
 	return x
 }
 
-// restoreFloors moves the floors out of a position's streams, and gives them to the resumed
+// restoreFloors moves the floors out of a position's sequences, and gives them to the resumed
 // subscriptions.
 func (r *SessionReader) restoreFloors(p *Position) {
 	bySubscription := map[uint64][]floor{}
-	streams := p.onceStreams[:0]
-	for i, x := range p.onceStreams {
+	sequences := p.onceSequences[:0]
+	for i, x := range p.onceSequences {
 		if x.skippedAfter&floorMarker == 0 {
-			streams = append(streams, x)
+			sequences = append(sequences, x)
 			continue
 		}
 
 		if sub := x.skippedAfter &^ floorMarker; r.HasSubscription(sub) {
 			if len(bySubscription) == 0 { // usually one subscription has all the remaining entries
-				bySubscription[sub] = make([]floor, 0, len(p.onceStreams)-i)
+				bySubscription[sub] = make([]floor, 0, len(p.onceSequences)-i)
 			}
 			bySubscription[sub] = append(bySubscription[sub], floor{
 				id:          x.id,
@@ -143,7 +143,7 @@ func (r *SessionReader) restoreFloors(p *Position) {
 			})
 		}
 	}
-	p.onceStreams = streams
+	p.onceSequences = sequences
 
 	t := &r.store.floors
 	for _, sub := range slices.Sorted(maps.Keys(bySubscription)) {

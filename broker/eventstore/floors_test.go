@@ -16,10 +16,10 @@ func (silentHost) WakeAt(int64)                               {}
 func (silentHost) IsCongested(*SessionReader) bool            { return false }
 func (silentHost) SendPosition(*SessionReader, []byte, []Gap) {}
 
-// pastOfStreams returns a result with the first event of the streams 1 to n.
-func pastOfStreams(n uint64) (p Past) {
-	for stream := range n {
-		p.Events = append(p.Events, PastEvent{PublicationKey: wire.PublicationKey{Stream: stream + 1, N: 1}})
+// pastOfSequences returns a result with the first event of the sequences 1 to n.
+func pastOfSequences(n uint64) (p Past) {
+	for sequence := range n {
+		p.Events = append(p.Events, PastEvent{PublicationKey: wire.PublicationKey{Sequence: sequence + 1, N: 1}})
 	}
 	return p
 }
@@ -27,7 +27,7 @@ func pastOfStreams(n uint64) (p Past) {
 func TestFullTableOfFloorsForgetsTheOldestResult(t *testing.T) {
 	const size = 1024
 	s := New(Config{}, silentHost{})
-	past := pastOfStreams(size - floorSetOverhead)
+	past := pastOfSequences(size - floorSetOverhead)
 	for slot := range uint32(maxFloors/size + 1) {
 		s.floors.RecordPast(1, Subscriber{1, slot}, nil, past)
 	}
@@ -35,7 +35,7 @@ func TestFullTableOfFloorsForgetsTheOldestResult(t *testing.T) {
 		!s.floors.Covers(Subscriber{1, 1}, k) {
 		t.Error("the table has not forgotten exactly its oldest result")
 	}
-	s.Tick(1 + onceStreamRetention)
+	s.Tick(1 + onceSequenceRetention)
 	if !s.floors.IsEmpty() {
 		t.Error("the results do not expire")
 	}
@@ -47,8 +47,8 @@ func TestDisplacedFloorReturnsToThePosition(t *testing.T) {
 	r, _ := s.Resume(1, &Resume{})
 	r.AddSubscription(1, quiet, quiet, 0)
 	r.AddSubscription(1, busy, busy, 0)
-	s.floors.RecordPast(second, r.subscriber(quiet), r, pastOfStreams(1))
-	s.floors.RecordPast(2*second, r.subscriber(busy), r, pastOfStreams(2*maxFloorsInPosition))
+	s.floors.RecordPast(second, r.subscriber(quiet), r, pastOfSequences(1))
+	s.floors.RecordPast(2*second, r.subscriber(busy), r, pastOfSequences(2*maxFloorsInPosition))
 	r.RemoveSubscription(3*second, busy)
 	p, err := s.ParsePosition(3*second, "", []byte(string(r.encodePosition())))
 	if err != nil {
@@ -56,7 +56,7 @@ func TestDisplacedFloorReturnsToThePosition(t *testing.T) {
 	}
 	next, _ := s.Resume(3*second,
 		&Resume{SessionSlot: 1, Position: p, KeptSubscriptions: []ResumingSubscription{{ID: quiet}}})
-	if !s.floors.Covers(next.subscriber(quiet), wire.PublicationKey{Stream: 1, N: 1}) {
+	if !s.floors.Covers(next.subscriber(quiet), wire.PublicationKey{Sequence: 1, N: 1}) {
 		t.Error("the next session lacks the floor")
 	}
 }
@@ -69,7 +69,7 @@ func TestPastOfAnUnknownSourceIsNotReplayedAfterAResume(t *testing.T) {
 	r.AddSubscription(1, id, id, 0)
 	s.floors.RecordPast(1, r.subscriber(id), r, Past{
 		Events:             []PastEvent{{PublicationKey: wire.PublicationKey{N: 99}, Source: source}},
-		UnreachableSources: []wire.OnceStreamDependency{{Source: source, Number: 2}},
+		UnreachableSources: []wire.OnceSequenceDependency{{Source: source, Number: 2}},
 	})
 	p, err := s.ParsePosition(1, "", []byte(string(r.encodePosition())))
 	if err != nil {
@@ -95,7 +95,7 @@ func TestForgottenValueIsNotReplaced(t *testing.T) {
 			values.Record(1, ValueScope{}, &wire.Frame{URI: fmt.Append(nil, i)}, Arrival{}, 0)
 		}
 		hadNewer := values.HasNewer(ValueScope{}, f, late, 1)
-		values.Record(1+onceStreamRetention, ValueScope{}, f, Arrival{}, 0)
+		values.Record(1+onceSequenceRetention, ValueScope{}, f, Arrival{}, 0)
 		if !hadNewer || !values.HasNewer(ValueScope{}, f, late, 1) {
 			t.Errorf("after %d other topics, a late event replaces the value", otherTopics)
 		}
@@ -122,7 +122,7 @@ func TestLateConfirmationDoesNotLetOlderEventsFollowThePast(t *testing.T) {
 
 	s.floors.RecordPast(1, r.subscriber(id), r, Past{
 		Events:             []PastEvent{{PublicationKey: wire.PublicationKey{N: 99}, Source: feed.Source}},
-		UnreachableSources: []wire.OnceStreamDependency{{Source: feed.Source, Number: pastUpTo}},
+		UnreachableSources: []wire.OnceSequenceDependency{{Source: feed.Source, Number: pastUpTo}},
 	})
 	confirm(confirmedUpTo)
 	if admitsLive(pastUpTo - 1) {

@@ -7,7 +7,7 @@ type GapReason uint8
 
 const (
 	GapEvicted GapReason = iota // the buffer no longer has, or never had, some events after the cursor
-	// an event was dropped because a later one of its x_once stream had been delivered
+	// an event was dropped because a later one of its publisher sequence had been delivered
 	GapOutOfOrder
 	// the position listed the subscription, but the session did not have it when it resumed
 	GapNotResumed

@@ -6,16 +6,16 @@ import (
 )
 
 // Histories, retained events and clients recognize a retry by its publication id, so no other
-// publisher may be able to predict the ids of an x_once stream. But a resuming client reports only
-// ids, and its new node has to find the later publications of a stream among them. So an id has
-// three parts, each of which looks random without the stream's key:
+// publisher may be able to predict the ids of a publisher sequence. But a resuming client reports
+// only ids, and its new node has to find the later publications of a sequence among them. So an id
+// has three parts, each of which looks random without the sequence's key:
 //
 //	tag, 9 bits      the same for a block of 65,536 publications
 //	index, 16 bits   the place in that block
 //	code, 28 bits    a keyed hash of the publication's number
 //
-// The key includes wire.OnceStreamPosition.Stream, which clients must never see. A position
-// therefore identifies a stream by a pseudonym, which is a keyed hash.
+// The key includes wire.OnceSequencePosition.Sequence, which clients must never see. A position
+// therefore identifies a sequence by a pseudonym, which is a keyed hash.
 
 const (
 	publicationIDTagBits   = 9
@@ -23,8 +23,8 @@ const (
 	publicationIDHashBits  = 28
 )
 
-// These constants separate the uses of a stream's key. Each sets the top two bits of the word that
-// is hashed, so that the hashes for different uses are independent.
+// These constants separate the uses of a sequence's key. Each sets the top two bits of the word
+// that is hashed, so that the hashes for different uses are independent.
 const (
 	hashDomainOffset uint64 = iota << 62
 	hashDomainTag
@@ -32,43 +32,45 @@ const (
 	hashDomainPseudonym
 )
 
-// streamIDGenerator derives the publication ids of one x_once stream.
-type streamIDGenerator struct {
+// sequenceIDGenerator derives the publication ids of one publisher sequence.
+type sequenceIDGenerator struct {
 	hashKey      [2]uint64
 	numberOffset uint64 // a pseudorandom value that is added to a publication's number before its block is computed
 }
 
-func (s *Store) idGeneratorOf(stream uint64) streamIDGenerator {
-	x := streamIDGenerator{hashKey: [2]uint64{stream, s.publicationIDKey}}
+func (s *Store) idGeneratorOf(sequence uint64) sequenceIDGenerator {
+	x := sequenceIDGenerator{hashKey: [2]uint64{sequence, s.publicationIDKey}}
 	x.numberOffset = sipHash(x.hashKey, hashDomainOffset) % (1 << publicationIDIndexBits)
 	return x
 }
 
-func (g streamIDGenerator) streamPseudonym() uint64 { return sipHash(g.hashKey, hashDomainPseudonym) }
+func (g sequenceIDGenerator) sequencePseudonym() uint64 {
+	return sipHash(g.hashKey, hashDomainPseudonym)
+}
 
 // idBlockOf returns the number of the block of 65,536 ids that contains the publication whose
-// wire.OnceStreamPosition.N is n.
-func (g streamIDGenerator) idBlockOf(n uint64) uint64 {
+// wire.OnceSequencePosition.N is n.
+func (g sequenceIDGenerator) idBlockOf(n uint64) uint64 {
 	return (n + g.numberOffset) >> publicationIDIndexBits
 }
 
 // firstIDOfBlock returns the lowest publication id that the given block may contain.
-func (g streamIDGenerator) firstIDOfBlock(block uint64) uint64 {
+func (g sequenceIDGenerator) firstIDOfBlock(block uint64) uint64 {
 	return sipHash(g.hashKey, hashDomainTag|block)%(1<<publicationIDTagBits)<<
 		(publicationIDIndexBits+publicationIDHashBits) + 1
 }
 
-// publicationID returns the id of the publication whose wire.OnceStreamPosition.N is n. The
+// publicationID returns the id of the publication whose wire.OnceSequencePosition.N is n. The
 // parameter first is the lowest id of that publication's block.
-func (g streamIDGenerator) publicationID(first, n uint64) uint64 {
+func (g sequenceIDGenerator) publicationID(first, n uint64) uint64 {
 	return first + (n+g.numberOffset)%(1<<publicationIDIndexBits)<<publicationIDHashBits +
 		sipHash(g.hashKey, hashDomainNumber|n)%(1<<publicationIDHashBits)
 }
 
-// highestSeenOfStream returns the highest stream number (wire.OnceStreamPosition.N) of the x_once
-// stream x among the publication ids in s, or 0. It searches only the block of ids that contains
-// the number n, and the next block.
-func (s *seenEventSet) highestSeenOfStream(x streamIDGenerator, n uint64) (highest uint64) {
+// highestSeenOfSequence returns the highest sequence number (wire.OnceSequencePosition.N) of the
+// x_once sequence x among the publication ids in s, or 0. It searches only the block of ids that
+// contains the number n, and the next block.
+func (s *seenEventSet) highestSeenOfSequence(x sequenceIDGenerator, n uint64) (highest uint64) {
 	for block := x.idBlockOf(n); block <= x.idBlockOf(n)+1; block++ {
 		first := x.firstIDOfBlock(block)
 		i, _ := slices.BinarySearchFunc(s.entries, SeenEvent{Publication: first}, compareSeenEvents)
@@ -87,10 +89,10 @@ func (s *seenEventSet) highestSeenOfStream(x streamIDGenerator, n uint64) (highe
 	return highest
 }
 
-// numberOf is like highestSeenOfStream for one publication id.
-func (g streamIDGenerator) numberOf(publication, n uint64) uint64 {
+// numberOf is like highestSeenOfSequence for one publication id.
+func (g sequenceIDGenerator) numberOf(publication, n uint64) uint64 {
 	ids := seenEventSet{entries: []seenEventEntry{{SeenEvent: SeenEvent{Publication: publication}}}}
-	return ids.highestSeenOfStream(g, n)
+	return ids.highestSeenOfSequence(g, n)
 }
 
 // sipHash returns SipHash-2-4 of one little-endian word. Unlike the standard library's keyed

@@ -121,18 +121,18 @@ const (
 	// MaxSessionIDsInPosition is how many of a client's latest session ids its position records.
 	MaxSessionIDsInPosition = 16
 
-	maxStreamsPerReader = 1024 // the x_once streams that one session tracks, also across a resume
-	// maxListedStreams limits the streams, floors and skipped ranges that a position lists in full.
-	// It packs the remaining streams (position_packed.go).
-	maxListedStreams = 256
+	maxSequencesPerReader = 1024 // the publisher sequences that one session tracks, also across a resume
+	// maxListedSequences limits the sequences, floors and skipped ranges that a position lists in
+	// full. It packs the remaining sequences (position_packed.go).
+	maxListedSequences = 256
 	// maxSeenEntriesInPosition limits the pairs of a subscription and a seen publication in a
 	// position.
 	maxSeenEntriesInPosition = 2048
 	maxSkipEntriesInPosition = 4096
 	maxUnknownNodeCursors    = 1024 // the cursors in a position whose sources this node does not know
-	// onceStreamRetention is how long a reader remembers an idle x_once stream, or an event that
-	// the client reported as seen and that has not been replayed.
-	onceStreamRetention = 5 * minute
+	// onceSequenceRetention is how long a reader remembers an idle publisher sequence, or an event
+	// that the client reported as seen and that has not been replayed.
+	onceSequenceRetention = 5 * minute
 
 	// A session gets a new position after eventsBetweenPositions events or bytesBetweenPositions
 	// bytes of payload. If the position itself is large, it is sent later.

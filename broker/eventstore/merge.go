@@ -330,8 +330,8 @@ func (r *SessionReader) endMerge() {
 }
 
 // holdsAllWithout reports whether the input, which may be nil, holds the rest of its cursor's
-// replay, and that has no publication of an x_once stream below a number.
-func (in *mergeInput) holdsAllWithout(stream, below uint64) bool {
+// replay, and that has no publication of a publisher sequence below a number.
+func (in *mergeInput) holdsAllWithout(sequence, below uint64) bool {
 	if in == nil || !in.isHeld {
 		return false
 	}
@@ -344,6 +344,6 @@ func (in *mergeInput) holdsAllWithout(stream, below uint64) bool {
 
 	return !slices.ContainsFunc(in.events, func(e *heldEvent) bool {
 		key := e.publicationKey()
-		return key.Stream == stream && key.N < below
+		return key.Sequence == sequence && key.N < below
 	})
 }

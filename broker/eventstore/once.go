@@ -10,55 +10,56 @@ import (
 )
 
 // ErrInvalidReceipt is returned for a receipt (the signed acknowledgement of an x_once publication)
-// that this cluster has not issued for this stream.
+// that this cluster has not issued for this sequence.
 var ErrInvalidReceipt = errors.New("the receipt is corrupt, or was not issued by this cluster for this stream and user")
 
-// OnceStream is a publisher's x_once stream during one session.
-type OnceStream struct {
+// OnceSequence is a publisher's sequence during one session.
+type OnceSequence struct {
 	store          *Store
-	receiptScope   string // the value that binds the stream's receipts to its name, realm and user
-	streamID       uint64
-	idGenerator    streamIDGenerator
-	currentIDBlock uint64 // the block (see streamIDGenerator.idBlockOf) of the latest hashed publication id
+	receiptScope   string // the value that binds the sequence's receipts to its name, realm and user
+	sequenceID     uint64
+	idGenerator    sequenceIDGenerator
+	currentIDBlock uint64 // the block (see sequenceIDGenerator.idBlockOf) of the latest hashed publication id
 	blockFirstID   uint64 // the lowest id of currentIDBlock; 0 before the first id
-	// dependencies are the stream's earlier publications through other workers, which subscribers
+	// dependencies are the sequence's earlier publications through other workers, which subscribers
 	// must get first.
-	dependencies []wire.OnceStreamDependency
-	// highestDroppedDependencySeq is the highest stream number among the entries that were removed
-	// from dependencies.
+	dependencies []wire.OnceSequenceDependency
+	// highestDroppedDependencySeq is the highest sequence number among the entries that were
+	// removed from dependencies.
 	highestDroppedDependencySeq uint64
 	dependenciesSetAt           int64 // when dependencies was set
 	historyClock                int64
 	highestOwnNumber            uint64 // see RecordOwnNumber
 }
 
-// HistoryClock returns the clock of the per-topic histories from the stream's receipts, or 0 if
+// HistoryClock returns the clock of the per-topic histories from the sequence's receipts, or 0 if
 // none had one.
-func (s *OnceStream) HistoryClock() int64 { return s.historyClock }
+func (s *OnceSequence) HistoryClock() int64 { return s.historyClock }
 
-// NewOnceStream returns the x_once stream with the given name. scope identifies the realm and the
-// user, so equal names of different users are different streams.
-func (s *Store) NewOnceStream(scope string, name []byte) *OnceStream {
-	digest := s.signer.sign(purposeStreamName, scope, name)
+// NewOnceSequence returns the publisher sequence with the given name. scope identifies the realm
+// and the user, so equal names of different users are different sequences.
+func (s *Store) NewOnceSequence(scope string, name []byte) *OnceSequence {
+	digest := s.signer.sign(purposeSequenceName, scope, name)
 	id := binary.BigEndian.Uint64(digest)
-	return &OnceStream{
+	return &OnceSequence{
 		store:        s,
 		receiptScope: string(digest[16:]),
-		streamID:     id,
+		sequenceID:   id,
 		idGenerator:  s.idGeneratorOf(id),
 	}
 }
 
-// ContinueOnceStream orders the next publications of the x_once stream x after those that a receipt
-// (a signed acknowledgement that the publisher has received earlier) covers.
-func (s *Store) ContinueOnceStream(now int64, x *OnceStream, receipt []byte) error {
+// ContinueOnceSequence orders the next publications of the publisher sequence x after those that a
+// receipt (a signed acknowledgement that the publisher has received earlier) covers.
+func (s *Store) ContinueOnceSequence(now int64, x *OnceSequence, receipt []byte) error {
 	body, ok := s.signer.decodeToken(purposeReceiptToken, x.receiptScope, receipt)
 	d := messageDecoder{unread: body, hasFailed: !ok}
 	highestDropped := d.readUint()
 
-	var after []wire.OnceStreamDependency
-	for range d.readUintUpTo(wire.MaxOnceStreamDependencies + 1) {
-		after = append(after, wire.OnceStreamDependency{Source: d.readSource(), Number: d.readUint(), N: d.readUint()})
+	var after []wire.OnceSequenceDependency
+	for range d.readUintUpTo(wire.MaxOnceSequenceDependencies + 1) {
+		after = append(after,
+			wire.OnceSequenceDependency{Source: d.readSource(), Number: d.readUint(), N: d.readUint()})
 	}
 
 	signed := body[:len(body)-len(d.unread)]
@@ -83,11 +84,11 @@ func (s *Store) ContinueOnceStream(now int64, x *OnceStream, receipt []byte) err
 	x.highestDroppedDependencySeq = highestDropped
 	x.dependenciesSetAt = now
 
-	x.dependencies = slices.DeleteFunc(after, func(d wire.OnceStreamDependency) bool {
+	x.dependencies = slices.DeleteFunc(after, func(d wire.OnceSequenceDependency) bool {
 		return d.Source == s.ownLog.source
 	})
 	if known {
-		x.dropDependencies(len(x.dependencies) - wire.MaxOnceStreamDependencies)
+		x.dropDependencies(len(x.dependencies) - wire.MaxOnceSequenceDependencies)
 	} else {
 		x.dropDependencies(len(x.dependencies))
 	}
@@ -97,45 +98,45 @@ func (s *Store) ContinueOnceStream(now int64, x *OnceStream, receipt []byte) err
 // AssumePredecessorsElsewhere prepares the n-th publication of a publisher that can change its
 // source without a receipt. The numbers that this session has not seen may then be in any source.
 // Subscribers would otherwise discard them as retries, without a notice, if they arrived after n.
-func (s *OnceStream) AssumePredecessorsElsewhere(n uint64) {
+func (s *OnceSequence) AssumePredecessorsElsewhere(n uint64) {
 	if n > s.highestOwnNumber+1 {
 		s.dropDependencies(len(s.dependencies))
-		s.highestDroppedDependencySeq = n // the wire.OnceStreamPosition.N of publication n-1
+		s.highestDroppedDependencySeq = n // the wire.OnceSequencePosition.N of publication n-1
 	}
 }
 
 // RecordOwnNumber records that this session publishes the n-th publication.
-func (s *OnceStream) RecordOwnNumber(n uint64) { s.highestOwnNumber = max(s.highestOwnNumber, n) }
+func (s *OnceSequence) RecordOwnNumber(n uint64) { s.highestOwnNumber = max(s.highestOwnNumber, n) }
 
-// dropDependencies drops the n oldest entries of s.dependencies. Only the highest stream number
+// dropDependencies drops the n oldest entries of s.dependencies. Only the highest sequence number
 // among them is remembered, in highestDroppedDependencySeq.
-func (s *OnceStream) dropDependencies(n int) {
+func (s *OnceSequence) dropDependencies(n int) {
 	for ; n > 0; n-- {
 		s.highestDroppedDependencySeq = max(s.highestDroppedDependencySeq, s.dependencies[0].N)
 		s.dependencies = s.dependencies[1:]
 	}
 }
 
-// AssignPublicationID makes f the n-th publication of the x_once stream. The publication id depends
-// only on the stream and n, so a retry gets the same id.
-func (s *OnceStream) AssignPublicationID(now int64, f *wire.Frame, n uint64) {
+// AssignPublicationID makes f the n-th publication of the publisher sequence. The publication id
+// depends only on the sequence and n, so a retry gets the same id.
+func (s *OnceSequence) AssignPublicationID(now int64, f *wire.Frame, n uint64) {
 	// The dependencies are so old that no replay buffer still has their events.
-	if now-s.dependenciesSetAt > onceStreamRetention {
+	if now-s.dependenciesSetAt > onceSequenceRetention {
 		s.dropDependencies(len(s.dependencies))
 	}
 
-	f.Flags |= wire.FlagOnceStream
+	f.Flags |= wire.FlagOnceSequence
 	f.ID = s.publicationID(n)
-	f.Once = wire.OnceStreamPosition{
-		Stream: s.streamID,
-		N:      n + 1,
-		After:  s.dependencies,
-		Older:  s.highestDroppedDependencySeq,
+	f.Once = wire.OnceSequencePosition{
+		Sequence: s.sequenceID,
+		N:        n + 1,
+		After:    s.dependencies,
+		Older:    s.highestDroppedDependencySeq,
 	}
 }
 
-// publicationID returns the id of the stream's n-th publication.
-func (s *OnceStream) publicationID(n uint64) uint64 {
+// publicationID returns the id of the sequence's n-th publication.
+func (s *OnceSequence) publicationID(n uint64) uint64 {
 	if block := s.idGenerator.idBlockOf(n + 1); s.blockFirstID == 0 || block != s.currentIDBlock {
 		s.currentIDBlock = block
 		s.blockFirstID = s.idGenerator.firstIDOfBlock(block)
@@ -144,10 +145,10 @@ func (s *OnceStream) publicationID(n uint64) uint64 {
 }
 
 // SignReceipt returns the receipt (a signed acknowledgement) for the n-th publication of the x_once
-// stream x. The parameter number is the publication number that this worker has assigned to it.
+// sequence x. The parameter number is the publication number that this worker has assigned to it.
 // historyClock is the clock that orders the events of per-topic histories, or 0. The result is
 // valid until the next call of a Store method.
-func (s *Store) SignReceipt(x *OnceStream, n, number uint64, historyClock int64) []byte {
+func (s *Store) SignReceipt(x *OnceSequence, n, number uint64, historyClock int64) []byte {
 	e := &s.encoder
 	e.buf = e.buf[:0]
 
@@ -156,7 +157,7 @@ func (s *Store) SignReceipt(x *OnceStream, n, number uint64, historyClock int64)
 	for _, d := range x.dependencies {
 		e.writeDependency(d)
 	}
-	e.writeDependency(wire.OnceStreamDependency{Source: s.ownLog.source, Number: number, N: n + 1})
+	e.writeDependency(wire.OnceSequenceDependency{Source: s.ownLog.source, Number: number, N: n + 1})
 	e.writeBytes(s.signAsNode(s.ownLog.source.Node, purposeReceiptProof, x.receiptScope, e.buf))
 
 	historyClock = max(historyClock, x.historyClock)
@@ -167,7 +168,7 @@ func (s *Store) SignReceipt(x *OnceStream, n, number uint64, historyClock int64)
 	return s.signer.encodeToken(purposeReceiptToken, x.receiptScope, e.buf)
 }
 
-func (e *messageEncoder) writeDependency(d wire.OnceStreamDependency) {
+func (e *messageEncoder) writeDependency(d wire.OnceSequenceDependency) {
 	e.writeSource(d.Source)
 	e.writeUint(d.Number)
 	e.writeUint(d.N)

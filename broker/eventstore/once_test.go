@@ -8,7 +8,7 @@ import (
 
 func idOf(n *testNode, number uint64) uint64 {
 	var f wire.Frame
-	n.store.NewOnceStream("ann", []byte("stream")).AssignPublicationID(n.now, &f, number)
+	n.store.NewOnceSequence("ann", []byte("stream")).AssignPublicationID(n.now, &f, number)
 	return f.ID
 }
 
@@ -35,10 +35,10 @@ func TestSipHashMatchesTheReference(t *testing.T) {
 	}
 }
 
-func TestLaterPublicationOfAStreamIsFoundByItsID(t *testing.T) {
+func TestLaterPublicationOfASequenceIsFoundByItsID(t *testing.T) {
 	n := newTestNode(1, DefaultMaxBytes)
-	ann := n.store.NewOnceStream("ann", []byte("stream"))
-	bob := n.store.NewOnceStream("bob", []byte("stream"))
+	ann := n.store.NewOnceSequence("ann", []byte("stream"))
+	bob := n.store.NewOnceSequence("bob", []byte("stream"))
 	for _, own := range []uint64{0, 1<<publicationIDIndexBits - ann.idGenerator.numberOffset - 2, 1 << 40} {
 		for _, distance := range []uint64{1, 2, 1 << publicationIDIndexBits} {
 			var seen seenEventSet
@@ -46,25 +46,25 @@ func TestLaterPublicationOfAStreamIsFoundByItsID(t *testing.T) {
 				seen.add(1, bob.publicationID(i<<publicationIDIndexBits), 0)
 			}
 			seen.add(1, ann.publicationID(own+distance), 0)
-			if got := seen.highestSeenOfStream(ann.idGenerator, own+1); got != own+distance+1 {
+			if got := seen.highestSeenOfSequence(ann.idGenerator, own+1); got != own+distance+1 {
 				t.Errorf("from %d, the publication %d is found as %d", own+1, own+distance+1, got)
 			}
 		}
 	}
 }
 
-// Without an identity secret, a subscriber who knew the stream could compute its ids.
-func TestPositionHidesTheStream(t *testing.T) {
+// Without an identity secret, a subscriber who knew the sequence could compute its ids.
+func TestPositionHidesTheSequence(t *testing.T) {
 	n := newTestNode(1, DefaultMaxBytes)
 	const id = 0x1122334455667788
 	r := n.resume(nil)
-	r.useStream(id, func(x *onceStreamState) { x.highestDeliveredSeq = 7 })
+	r.useSequence(id, func(x *onceSequenceState) { x.highestDeliveredSeq = 7 })
 	r.sendPosition()
 	p, err := n.store.ParsePosition(n.now, "ann", n.position)
-	if err != nil || len(p.onceStreams) != 1 || p.onceStreams[0].id == id {
+	if err != nil || len(p.onceSequences) != 1 || p.onceSequences[0].id == id {
 		t.Fatalf("the position is %+v: %v", p, err)
 	}
-	if got := n.resume(p).onceStreams.find(id, n.store).highestDeliveredSeq; got != 7 {
+	if got := n.resume(p).onceSequences.find(id, n.store).highestDeliveredSeq; got != 7 {
 		t.Errorf("the resumed stream is at %d", got)
 	}
 }

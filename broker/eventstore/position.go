@@ -14,9 +14,9 @@ import (
 //	version, issuing incarnation, its uptime
 //	session ids, the issuer's signature of them, unproven session ids, subscription ids
 //	for each incarnation: id, its age if it has ended, and for each worker its flags, cursor, numbersReadFromReplicas and skipUpTo
-//	x_once streams and floors, and the events that the client has reported as seen and that have not been replayed
+//	publisher sequences and floors, and the events that the client has reported as seen and that have not been replayed
 //	the last values of contested retained topics, in the format of those events (position_values.go)
-//	the remaining x_once streams, in the same format (position_packed.go)
+//	the remaining publisher sequences, in the same format (position_packed.go)
 //
 // Clients store positions across upgrades of the router, so a later format needs a new version.
 const positionFormatVersion = 1
@@ -46,8 +46,8 @@ type Position struct {
 	// past them
 	skipsTruncated bool
 
-	onceStreams   []streamEntry             // the most recently used first
-	skippedRanges map[uint64][]skippedRange // by streamEntry.id
+	onceSequences []sequenceEntry           // the most recently used first
+	skippedRanges map[uint64][]skippedRange // by sequenceEntry.id
 	seenEvents    []seenEventEntry
 }
 
@@ -82,7 +82,7 @@ func (r *SessionReader) encodePosition() []byte {
 	}
 	if startedCount > 0 {
 		r.appendCursors(e)
-		r.appendOnceStreams(e)
+		r.appendOnceSequences(e)
 	}
 
 	return s.signer.encodeToken(purposePositionToken, r.signatureScope, e.buf)
@@ -201,7 +201,7 @@ func parsePosition(now int64, body []byte) (*Position, error) {
 
 	if len(p.subscriptionIDs) > 0 {
 		p.readCursors(&d, now)
-		p.readStreams(&d, now)
+		p.readSequences(&d, now)
 		p.attachSkippedRanges()
 	}
 

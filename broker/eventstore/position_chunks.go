@@ -13,8 +13,8 @@ const chunkBytes = 15
 
 // The markers of the lists. Each includes the top byte of orderMarker.
 const (
-	valueChunkMarker  = 0xff // position_values.go
-	streamChunkMarker = 0xfe // position_packed.go
+	valueChunkMarker    = 0xff // position_values.go
+	sequenceChunkMarker = 0xfe // position_packed.go
 )
 
 // padToChunks completes a list, and returns it.

@@ -5,32 +5,33 @@ import (
 	"slices"
 )
 
-// All releases reject a position that lists more than maxListedStreams streams. The reader's older
-// streams are therefore packed into chunks (position_chunks.go), which release 0.12 ignores:
+// All releases reject a position that lists more than maxListedSequences sequences. The reader's
+// older sequences are therefore packed into chunks (position_chunks.go), which release 0.12
+// ignores:
 //
-//	list     issuing node, count in 2 bytes, and the streams, the most recently used first
-//	stream   id, highestDeliveredSeq with the flags, and the fields that those announce
+//	list     issuing node, count in 2 bytes, and the sequences, the most recently used first
+//	sequence   id, highestDeliveredSeq with the flags, and the fields that those announce
 //
 // A publisher may retry any publication whose acknowledgement it has missed, and the client may
-// resume on a node that has never seen the first attempt. So no stream can be left out, and a
-// shorter id would lose the events of a stream that collides with it.
+// resume on a node that has never seen the first attempt. So no sequence can be left out, and a
+// shorter id would lose the events of a sequence that collides with it.
 
 const (
-	packedFlagAge     = 1 << 0 // an age follows; otherwise that of the previous stream applies
+	packedFlagAge     = 1 << 0 // an age follows; otherwise that of the previous sequence applies
 	packedFlagSkipped = 1 << 1 // skippedAfter and skippedUpTo follow
 	packedFlagBits    = 2
 
-	maxPackedHeaderBytes = 8 + 2
-	maxPackedStreamBytes = 8 + 4*binary.MaxVarintLen64
+	maxPackedHeaderBytes   = 8 + 2
+	maxPackedSequenceBytes = 8 + 4*binary.MaxVarintLen64
 )
 
-// encodePackedStreams returns the list of the latest streamCount streams without the first
+// encodePackedSequences returns the list of the latest sequenceCount sequences without the first
 // listedCount, as far as it fits maxChunks chunks. The result is valid until the next list is
 // encoded.
-func (r *SessionReader) encodePackedStreams(listedCount, streamCount, maxChunks int) []byte {
+func (r *SessionReader) encodePackedSequences(listedCount, sequenceCount, maxChunks int) []byte {
 	s := r.store
-	maxLength := maxChunks*chunkBytes - maxPackedStreamBytes // after which no further stream fits
-	if streamCount == listedCount || maxLength < maxPackedHeaderBytes {
+	maxLength := maxChunks*chunkBytes - maxPackedSequenceBytes // after which no further sequence fits
+	if sequenceCount == listedCount || maxLength < maxPackedHeaderBytes {
 		return nil
 	}
 
@@ -42,7 +43,7 @@ func (r *SessionReader) encodePackedStreams(listedCount, streamCount, maxChunks 
 
 	var visited, count int
 	var writtenTime int64
-	r.onceStreams.eachLatest(streamCount, &s.streamStates, func(x *onceStreamState, lastUsedAt int64) {
+	r.onceSequences.eachLatest(sequenceCount, &s.sequenceStates, func(x *onceSequenceState, lastUsedAt int64) {
 		visited++
 		if visited <= listedCount || len(e.buf) > maxLength {
 			return
@@ -73,23 +74,23 @@ func (r *SessionReader) encodePackedStreams(listedCount, streamCount, maxChunks 
 	return e.padToChunks()
 }
 
-// readPackedStreams appends the packed streams to the listed ones, and reports whether they are
+// readPackedSequences appends the packed sequences to the listed ones, and reports whether they are
 // well-formed.
-func (p *Position) readPackedStreams(now int64) bool {
-	d, ok := p.listOfChunks(streamChunkMarker)
+func (p *Position) readPackedSequences(now int64) bool {
+	d, ok := p.listOfChunks(sequenceChunkMarker)
 	if !ok {
 		return true
 	}
 
 	count := int(binary.BigEndian.Uint16(d.readNBytes(2)))
-	if count > maxStreamsPerReader {
+	if count > maxSequencesPerReader {
 		return false
 	}
 
-	p.onceStreams = slices.Grow(p.onceStreams, count)
+	p.onceSequences = slices.Grow(p.onceSequences, count)
 	lastUsedAt := now
 	for range count {
-		x := streamEntry{id: d.readID()}
+		x := sequenceEntry{id: d.readID()}
 		head := d.readUint()
 		x.highestDeliveredSeq = head >> packedFlagBits
 		if head&packedFlagAge != 0 {
@@ -101,7 +102,7 @@ func (p *Position) readPackedStreams(now int64) bool {
 		}
 
 		x.lastUsedAt = lastUsedAt
-		p.onceStreams = append(p.onceStreams, x)
+		p.onceSequences = append(p.onceSequences, x)
 	}
 
 	return !d.hasFailed

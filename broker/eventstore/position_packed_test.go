@@ -21,18 +21,18 @@ func TestPositionBytesPerEventInALargeRoom(t *testing.T) {
 	}
 }
 
-func TestFloorsTravelBesideManyStreams(t *testing.T) {
+func TestFloorsTravelBesideManySequences(t *testing.T) {
 	const writers, floors = 1000, 10
 	c := newCrowd(t, 1)
 	r := c.readers[0]
-	c.store.floors.RecordPast(c.now, r.subscriber(1), r, pastOfStreams(floors))
-	c.writers = 1 << 20 // these are not the streams of the past
+	c.store.floors.RecordPast(c.now, r.subscriber(1), r, pastOfSequences(floors))
+	c.writers = 1 << 20 // these are not the sequences of the past
 	c.chat(writers)
 
 	r.sendPosition()
 	c.reconnect(0)
 
-	if got := c.readers[0].onceStreams.count; got != writers {
+	if got := c.readers[0].onceSequences.count; got != writers {
 		t.Errorf("the next session has %d streams, want %d", got, writers)
 	}
 	if got := len(c.readers[0].floorsForPosition(maxFloorsInPosition)); got != floors {
@@ -40,7 +40,7 @@ func TestFloorsTravelBesideManyStreams(t *testing.T) {
 	}
 }
 
-func TestPackedStreamsLeaveTheirSpaceToSeenEvents(t *testing.T) {
+func TestPackedSequencesLeaveTheirSpaceToSeenEvents(t *testing.T) {
 	for seen := maxSeenEntriesInPosition - 8; seen <= maxSeenEntriesInPosition; seen++ {
 		c := newCrowd(t, 1)
 		c.chat(1000)
@@ -57,25 +57,25 @@ func TestPackedStreamsLeaveTheirSpaceToSeenEvents(t *testing.T) {
 	}
 }
 
-func FuzzPackedStreams(f *testing.F) {
+func FuzzPackedSequences(f *testing.F) {
 	c := newCrowd(f, 1)
 	c.chat(10)
-	f.Add(slices.Clone(c.readers[0].encodePackedStreams(0, 10, maxSeenEntriesInPosition)[8:]))
+	f.Add(slices.Clone(c.readers[0].encodePackedSequences(0, 10, maxSeenEntriesInPosition)[8:]))
 
-	f.Fuzz(func(t *testing.T, streams []byte) {
+	f.Fuzz(func(t *testing.T, sequences []byte) {
 		var list, e messageEncoder
 		list.writeID(1)
-		list.buf = append(list.buf, streams...)
+		list.buf = append(list.buf, sequences...)
 		chunks := list.padToChunks()
 		e.writeCount(0)
 		e.writeCount(len(chunks) / chunkBytes)
-		e.writeChunks(streamChunkMarker, chunks)
+		e.writeChunks(sequenceChunkMarker, chunks)
 
 		p := Position{issuerNodeID: 1}
-		p.readStreams(&messageDecoder{unread: e.buf}, second)
+		p.readSequences(&messageDecoder{unread: e.buf}, second)
 
-		if got := len(p.onceStreams); got > maxStreamsPerReader {
-			t.Errorf("the position has %d streams, want at most %d", got, maxStreamsPerReader)
+		if got := len(p.onceSequences); got > maxSequencesPerReader {
+			t.Errorf("the position has %d streams, want at most %d", got, maxSequencesPerReader)
 		}
 	})
 }

@@ -24,9 +24,9 @@ type dependencyWait struct {
 // replayWait describes a publication at which a replay has stopped.
 type replayWait struct {
 	timedPublicationNumber
-	source      wire.Source
-	stream, seq uint64
-	predecessor wire.OnceStreamDependency // zero if the publication waits for unnamed predecessors
+	source        wire.Source
+	sequence, seq uint64
+	predecessor   wire.OnceSequenceDependency // zero if the publication waits for unnamed predecessors
 }
 
 func (w *replayWait) precedes(x *replayWait) bool {
@@ -68,8 +68,8 @@ func (c *sourceCursor) isReplaying(now int64) bool {
 // recordReplayWait records what the current publication waits for. It returns nil for a live
 // publication.
 func (r *SessionReader) recordReplayWait(
-	o *wire.OnceStreamPosition,
-	predecessor wire.OnceStreamDependency,
+	o *wire.OnceSequencePosition,
+	predecessor wire.OnceSequenceDependency,
 ) *replayWait {
 	current := &r.store.currentDelivery
 	c := current.replayCursor
@@ -82,7 +82,7 @@ func (r *SessionReader) recordReplayWait(
 		c.wait = &replayWait{
 			timedPublicationNumber: timedPublicationNumber{current.publicationNumber, c.reachedTime},
 			source:                 c.Source,
-			stream:                 o.Stream,
+			sequence:               o.Sequence,
 			seq:                    o.N,
 		}
 	}
@@ -108,7 +108,7 @@ func (r *SessionReader) hurryAlternatingReplays(c *sourceCursor) {
 
 // checkDependency reports whether the reader has reached the named predecessor d. If not,
 // worthWaiting reports whether d may still arrive.
-func (r *SessionReader) checkDependency(d wire.OnceStreamDependency) (reached, worthWaiting bool) {
+func (r *SessionReader) checkDependency(d wire.OnceSequenceDependency) (reached, worthWaiting bool) {
 	s := r.store
 	var c sourceCursor
 	f := s.feedOf(d.Source)
@@ -131,13 +131,13 @@ func (r *SessionReader) checkDependency(d wire.OnceStreamDependency) (reached, w
 		s.scheduleFeed(f)
 	}
 
-	w := r.onceStreams.blockingSources[d.Source]
+	w := r.onceSequences.blockingSources[d.Source]
 	if w == nil || w.cursorAtWaitStart != c.publicationNumber || s.now-w.lastCheckedAt > onceDependencyTimeout {
-		if r.onceStreams.blockingSources == nil {
-			r.onceStreams.blockingSources = map[wire.Source]*dependencyWait{}
+		if r.onceSequences.blockingSources == nil {
+			r.onceSequences.blockingSources = map[wire.Source]*dependencyWait{}
 		}
 		w = &dependencyWait{cursorAtWaitStart: c.publicationNumber, waitingSince: s.now}
-		r.onceStreams.blockingSources[d.Source] = w
+		r.onceSequences.blockingSources[d.Source] = w
 	}
 	w.lastCheckedAt = s.now
 
@@ -150,8 +150,8 @@ func (r *SessionReader) checkDependency(d wire.OnceStreamDependency) (reached, w
 }
 
 // awaitsOtherReplays reports whether the replay of another source may still deliver an unnamed
-// predecessor of the current publication, or with orLater any publication of its stream.
-func (r *SessionReader) awaitsOtherReplays(o *wire.OnceStreamPosition, orLater bool) (mustWait bool) {
+// predecessor of the current publication, or with orLater any publication of its sequence.
+func (r *SessionReader) awaitsOtherReplays(o *wire.OnceSequencePosition, orLater bool) (mustWait bool) {
 	if len(r.cursors) == 0 {
 		return false
 	}
@@ -162,10 +162,11 @@ func (r *SessionReader) awaitsOtherReplays(o *wire.OnceStreamPosition, orLater b
 		below = math.MaxUint64
 	}
 
-	own := r.recordReplayWait(o, wire.OnceStreamDependency{})
+	own := r.recordReplayWait(o, wire.OnceSequenceDependency{})
 	for f := range s.allFeeds {
 		c := r.cursors[f.Source]
-		if f == s.currentDelivery.sourceFeed || !c.isReplaying(s.now) || c.mergeInput.holdsAllWithout(o.Stream, below) {
+		if f == s.currentDelivery.sourceFeed || !c.isReplaying(s.now) ||
+			c.mergeInput.holdsAllWithout(o.Sequence, below) {
 			continue
 		}
 
@@ -182,10 +183,10 @@ func (r *SessionReader) awaitsOtherReplays(o *wire.OnceStreamPosition, orLater b
 			isBlocked := next != nil && next.publicationNumber < other.predecessor.Number &&
 				(next.Source == own.source || next.isReplaying(s.now))
 			mustWait = mustWait || !isBlocked
-		case other.stream == own.stream && other.seq < own.seq:
-			own.predecessor = wire.OnceStreamDependency{Source: c.Source, Number: other.number}
+		case other.sequence == own.sequence && other.seq < own.seq:
+			own.predecessor = wire.OnceSequenceDependency{Source: c.Source, Number: other.number}
 			return true
-		case len(o.After) == wire.MaxOnceStreamDependencies, o.Older == o.N-1:
+		case len(o.After) == wire.MaxOnceSequenceDependencies, o.Older == o.N-1:
 			// Otherwise the list has usually lost its entries by age. That is too common to
 			// alternate between the replays for it.
 			mustWait = mustWait || other.precedes(own)

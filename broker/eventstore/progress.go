@@ -66,12 +66,12 @@ func (s *Store) ProgressOf(
 }
 
 // HasPassed reports whether a subscriber cannot get an x_once publication in order, because its
-// stream has already reached it. r is nil unless the subscription is kept.
+// sequence has already reached it. r is nil unless the subscription is kept.
 func (s *Store) HasPassed(r *SessionReader, k wire.PublicationKey) bool {
 	if r == nil {
-		return k.N <= s.recentStreams.get(k.Stream).highestSeq
+		return k.N <= s.recentSequences.get(k.Sequence).highestSeq
 	}
-	x := r.onceStreams.find(k.Stream, s)
+	x := r.onceSequences.find(k.Sequence, s)
 	return x != nil && k.N <= x.highestDeliveredSeq
 }
 

@@ -44,7 +44,7 @@ type SessionReader struct {
 	cursors            map[wire.Source]*sourceCursor
 	unknownNodeCursors []*sourceCursor      // the cursors for sources whose node this node does not know
 	nextPendingUpdate  *pendingReaderUpdate // the next queued change that the reader has to apply to its cursors
-	onceStreams        onceStreamStates
+	onceSequences      onceSequenceStates
 	receivedEvents     seenEventSet
 	floors             *travelingFloors // nil if positions carry none
 
@@ -434,7 +434,7 @@ func (r *SessionReader) Close() {
 	r.subscriptions = nil
 	r.subscriptionIndexByID = nil
 	r.earlySubscriptionCount = 0
-	r.onceStreams.removeAll(&r.store.streamStates)
+	r.onceSequences.removeAll(&r.store.sequenceStates)
 
 	all := r.store.sessionReaders.all
 	last := all[len(all)-1]

@@ -2,9 +2,9 @@ package eventstore
 
 import "kleeblatt/internal/route/wire"
 
-// A compact position lists only a few x_once streams, so the next reader would not recognize a
+// A compact position lists only a few publisher sequences, so the next reader would not recognize a
 // retry in the others. It recalls them from the replay buffers instead: before a cursor replays
-// anything, it fetches the events that precede it, and records their streams without delivering
+// anything, it fetches the events that precede it, and records their sequences without delivering
 // them. The merge makes the other sources wait for that.
 
 // recallProgress is a cursor's progress in the events that precede it.
@@ -13,10 +13,10 @@ type recallProgress struct {
 	readUpTo uint64
 }
 
-// mayLackStreams reports whether the reader's previous session may have known more streams than its
-// position lists.
-func (r *SessionReader) mayLackStreams(p *Position) bool {
-	return r.isCompact && len(p.onceStreams) >= maxStreamsInCompactPosition
+// mayLackSequences reports whether the reader's previous session may have known more sequences than
+// its position lists.
+func (r *SessionReader) mayLackSequences(p *Position) bool {
+	return r.isCompact && len(p.onceSequences) >= maxSequencesInCompactPosition
 }
 
 // fetchesAfter returns the publication number after which the cursor's next page starts.
@@ -27,13 +27,13 @@ func (c *sourceCursor) fetchesAfter() uint64 {
 	return c.publicationNumber
 }
 
-// recallStreams handles a page of a cursor whose recall is active, and requests the next one. The
+// recallSequences handles a page of a cursor whose recall is active, and requests the next one. The
 // page's later events and its losses are left to an ordinary fetch.
-func (r *SessionReader) recallStreams(c *sourceCursor, p *fetchResponsePage, result *cursorResult) {
+func (r *SessionReader) recallSequences(c *sourceCursor, p *fetchResponsePage, result *cursorResult) {
 	var f wire.Frame
 	for _, i := range result.recordIndexes {
 		rec := &p.records[i]
-		if rec.number <= c.publicationNumber && f.Parse(rec.frame) == nil && f.Flags&wire.FlagOnceStream != 0 {
+		if rec.number <= c.publicationNumber && f.Parse(rec.frame) == nil && f.Flags&wire.FlagOnceSequence != 0 {
 			r.recallPublication(&f.Once)
 		}
 	}
@@ -44,10 +44,10 @@ func (r *SessionReader) recallStreams(c *sourceCursor, p *fetchResponsePage, res
 	r.store.enqueueCursor(c)
 }
 
-func (r *SessionReader) recallPublication(o *wire.OnceStreamPosition) {
+func (r *SessionReader) recallPublication(o *wire.OnceSequencePosition) {
 	r.store.currentDelivery.deliverySerial++ // editCurrent caches its search for each publication
-	streams := &r.onceStreams
-	x := streams.editCurrent(o.Stream, r.store)
+	sequences := &r.onceSequences
+	x := sequences.editCurrent(o.Sequence, r.store)
 
 	// The client may lack the predecessors in other sources, which must not pass for retries.
 	if upTo := acknowledgedElsewhere(o); upTo > x.highestDeliveredSeq {
@@ -55,5 +55,5 @@ func (r *SessionReader) recallPublication(o *wire.OnceStreamPosition) {
 	}
 	x.highestDeliveredSeq = max(x.highestDeliveredSeq, o.N)
 
-	streams.commit(len(streams.handles)-1, x, r.store)
+	sequences.commit(len(sequences.handles)-1, x, r.store)
 }

@@ -7,32 +7,33 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-// Ordinary subscriptions, which are not kept, share one record of each x_once stream per worker.
+// Ordinary subscriptions, which are not kept, share one record of each publisher sequence per
+// worker.
 //
 // A publisher that reconnects can overtake its own acknowledged events, which it will not retry.
 // The worker cannot hold the new events back, because it does not know whether the earlier ones
 // concern its topics. It delivers the earlier ones late instead.
 //
-// Invariant: no number in recentStream.overtaken has arrived. A range only ever covers numbers that
-// an arrival has skipped, and each later arrival removes its own number. The worker therefore
+// Invariant: no number in recentSequence.overtaken has arrived. A range only ever covers numbers
+// that an arrival has skipped, and each later arrival removes its own number. The worker therefore
 // accepts every number at most once.
 
 const (
-	// maxRecentStreams is the capacity of each of the two maps in recentStreams. A worker thus
-	// remembers at least this many x_once streams.
-	maxRecentStreams = 1 << 15
-	// maxOvertakenRanges limits recentStream.overtaken. A publisher that uses the HTTP bridge can
+	// maxRecentSequences is the capacity of each of the two maps in recentSequences. A worker thus
+	// remembers at least this many publisher sequences.
+	maxRecentSequences = 1 << 15
+	// maxOvertakenRanges limits recentSequence.overtaken. A publisher that uses the HTTP bridge can
 	// change its node with every request, and a range may never fill, because a worker receives
 	// only some topics.
 	maxOvertakenRanges = 4096
-	// While a worker has maxOvertakenRangesPerWorker ranges, a stream grows only up to
+	// While a worker has maxOvertakenRangesPerWorker ranges, a sequence grows only up to
 	// reservedOvertakenRanges.
 	maxOvertakenRangesPerWorker = 1 << 18
 	reservedOvertakenRanges     = 16
 )
 
-// Arrival relates an x_once publication to those of its stream that have reached the worker before.
-// The zero value describes a publication that is in order.
+// Arrival relates an x_once publication to those of its sequence that have reached the worker
+// before. The zero value describes a publication that is in order.
 type Arrival struct {
 	IsRepeat bool
 	// IsSecondRetry is true for a repeat that has already arrived as a repeat.
@@ -40,7 +41,7 @@ type Arrival struct {
 	overtakenBy   overtakeSerial // 0 unless the publication is late
 }
 
-// IsLate reports whether the publication is new to the worker, although a later one of its stream
+// IsLate reports whether the publication is new to the worker, although a later one of its sequence
 // has arrived.
 func (a Arrival) IsLate() bool { return a.overtakenBy != 0 }
 
@@ -48,20 +49,20 @@ func (a Arrival) IsLate() bool { return a.overtakenBy != 0 }
 // from 1.
 type overtakeSerial uint64
 
-// recentStreams holds the x_once streams that a worker has seen recently. When currentGeneration is
-// full, it replaces previousGeneration, whose entries are discarded.
-type recentStreams struct {
-	currentGeneration, previousGeneration map[uint64]recentStream
+// recentSequences holds the publisher sequences that a worker has seen recently. When
+// currentGeneration is full, it replaces previousGeneration, whose entries are discarded.
+type recentSequences struct {
+	currentGeneration, previousGeneration map[uint64]recentSequence
 	latestLoss                            LossSerial
 	hasHadOrphans                         bool
-	rangeCount                            int // the overtaken ranges of all streams
+	rangeCount                            int // the overtaken ranges of all sequences
 	nextRangeExpiryAt                     int64
 }
 
-type recentStream struct {
-	highestSeq    uint64     // the highest wire.OnceStreamPosition.N
+type recentSequence struct {
+	highestSeq    uint64     // the highest wire.OnceSequencePosition.N
 	highestRepeat uint64     // the highest one that has arrived as a repeat
-	orphanedBy    LossSerial // 0 unless the stream is orphaned
+	orphanedBy    LossSerial // 0 unless the sequence is orphaned
 	nodeSlot      uint8      // the node from which highestSeq arrived first
 	// overtaken lists, in ascending order, the numbers below highestSeq that may still arrive from
 	// the publisher's earlier sessions.
@@ -75,32 +76,32 @@ type overtakenRange struct {
 	openedAt    int64
 }
 
-func (r *recentStreams) get(stream uint64) recentStream {
-	if x, known := r.currentGeneration[stream]; known {
+func (r *recentSequences) get(sequence uint64) recentSequence {
+	if x, known := r.currentGeneration[sequence]; known {
 		return x
 	}
-	return r.previousGeneration[stream]
+	return r.previousGeneration[sequence]
 }
 
-// startGeneration discards the streams that have been idle for a generation.
-func (r *recentStreams) startGeneration() {
+// startGeneration discards the sequences that have been idle for a generation.
+func (r *recentSequences) startGeneration() {
 	for _, x := range r.previousGeneration {
 		r.rangeCount -= len(x.overtaken)
 	}
 	r.previousGeneration = r.currentGeneration
-	r.currentGeneration = map[uint64]recentStream{}
+	r.currentGeneration = map[uint64]recentSequence{}
 }
 
 // hasSpaceForRanges reports whether the worker is below its limit. At the limit, it removes the
 // ranges that are too old to fill.
-func (r *recentStreams) hasSpaceForRanges(now int64) bool {
+func (r *recentSequences) hasSpaceForRanges(now int64) bool {
 	if r.rangeCount > maxOvertakenRangesPerWorker && now >= r.nextRangeExpiryAt {
 		r.nextRangeExpiryAt = now + minute
-		for _, generation := range []map[uint64]recentStream{r.currentGeneration, r.previousGeneration} {
+		for _, generation := range []map[uint64]recentSequence{r.currentGeneration, r.previousGeneration} {
 			for id, x := range generation {
 				count := len(x.overtaken)
 				recent := slices.DeleteFunc(x.overtaken, func(o overtakenRange) bool {
-					return now-o.openedAt > onceStreamRetention
+					return now-o.openedAt > onceSequenceRetention
 				})
 				if len(recent) < count {
 					r.rangeCount -= count - len(recent)
@@ -113,23 +114,23 @@ func (r *recentStreams) hasSpaceForRanges(now int64) bool {
 	return r.rangeCount <= maxOvertakenRangesPerWorker
 }
 
-// limitRanges removes the lowest range of a stream that has just gained one, if that exceeds a
+// limitRanges removes the lowest range of a sequence that has just gained one, if that exceeds a
 // limit.
-func (r *recentStreams) limitRanges(now int64, stream uint64) {
+func (r *recentSequences) limitRanges(now int64, sequence uint64) {
 	limit := reservedOvertakenRanges
 	if r.hasSpaceForRanges(now) {
 		limit = maxOvertakenRanges
 	}
 
-	if x := r.currentGeneration[stream]; len(x.overtaken) > limit {
+	if x := r.currentGeneration[sequence]; len(x.overtaken) > limit {
 		x.overtaken = x.overtaken[1:]
-		r.currentGeneration[stream] = x
+		r.currentGeneration[sequence] = x
 		r.rangeCount--
 	}
 }
 
 // rangeCountBelow returns how many overtaken ranges have a number up to n.
-func (rs *recentStream) rangeCountBelow(n uint64) int {
+func (rs *recentSequence) rangeCountBelow(n uint64) int {
 	count, _ := slices.BinarySearchFunc(rs.overtaken, n, func(r overtakenRange, n uint64) int {
 		return cmp.Compare(r.after, n)
 	})
@@ -137,7 +138,7 @@ func (rs *recentStream) rangeCountBelow(n uint64) int {
 }
 
 // classify also returns the index of a late publication's range.
-func (rs *recentStream) classify(n uint64) (a Arrival, rangeIndex int) {
+func (rs *recentSequence) classify(n uint64) (a Arrival, rangeIndex int) {
 	if n > rs.highestSeq {
 		return Arrival{}, 0
 	}
@@ -148,7 +149,7 @@ func (rs *recentStream) classify(n uint64) (a Arrival, rangeIndex int) {
 }
 
 // highestOvertakenUpTo returns the highest number up to n that may still arrive late, or 0.
-func (rs *recentStream) highestOvertakenUpTo(n uint64) uint64 {
+func (rs *recentSequence) highestOvertakenUpTo(n uint64) uint64 {
 	if i := rs.rangeCountBelow(n) - 1; i >= 0 {
 		return min(rs.overtaken[i].upTo, n)
 	}
@@ -158,7 +159,7 @@ func (rs *recentStream) highestOvertakenUpTo(n uint64) uint64 {
 // acknowledgedElsewhere returns the highest predecessor of o that another worker has acknowledged.
 // The publisher sends the remaining predecessors through the same worker as o, so they cannot be
 // late.
-func acknowledgedElsewhere(o *wire.OnceStreamPosition) uint64 {
+func acknowledgedElsewhere(o *wire.OnceSequencePosition) uint64 {
 	upTo := o.Older
 	for _, d := range o.After {
 		upTo = max(upTo, d.N)
@@ -168,7 +169,7 @@ func acknowledgedElsewhere(o *wire.OnceStreamPosition) uint64 {
 
 // recordLate removes o from the range with the index i, together with the predecessors that o would
 // have followed.
-func (rs *recentStream) recordLate(i int, o *wire.OnceStreamPosition) {
+func (rs *recentSequence) recordLate(i int, o *wire.OnceSequencePosition) {
 	r := rs.overtaken[i]
 	rs.overtaken[i].after = o.N
 	if o.N == r.upTo {
@@ -186,13 +187,13 @@ func (rs *recentStream) recordLate(i int, o *wire.OnceStreamPosition) {
 }
 
 // RecordArrival records and classifies an x_once publication from the node in the given slot.
-func (s *Store) RecordArrival(now int64, o *wire.OnceStreamPosition, nodeSlot uint8) Arrival {
-	t := &s.recentStreams
-	x, known := t.currentGeneration[o.Stream]
+func (s *Store) RecordArrival(now int64, o *wire.OnceSequencePosition, nodeSlot uint8) Arrival {
+	t := &s.recentSequences
+	x, known := t.currentGeneration[o.Sequence]
 	if !known {
-		x = t.previousGeneration[o.Stream]
-		delete(t.previousGeneration, o.Stream)
-		if t.currentGeneration == nil || len(t.currentGeneration) >= maxRecentStreams {
+		x = t.previousGeneration[o.Sequence]
+		delete(t.previousGeneration, o.Sequence)
+		if t.currentGeneration == nil || len(t.currentGeneration) >= maxRecentSequences {
 			t.startGeneration()
 		}
 	}
@@ -215,17 +216,17 @@ func (s *Store) RecordArrival(now int64, o *wire.OnceStreamPosition, nodeSlot ui
 		x.nodeSlot = nodeSlot
 	}
 
-	t.currentGeneration[o.Stream] = x
+	t.currentGeneration[o.Sequence] = x
 	t.rangeCount += len(x.overtaken) - earlierRangeCount
 	if len(x.overtaken) > earlierRangeCount {
-		t.limitRanges(now, o.Stream)
+		t.limitRanges(now, o.Sequence)
 	}
 	return a
 }
 
 // PeekArrival is like RecordArrival, but does not record the publication.
-func (s *Store) PeekArrival(o *wire.OnceStreamPosition) Arrival {
-	x := s.recentStreams.get(o.Stream)
+func (s *Store) PeekArrival(o *wire.OnceSequencePosition) Arrival {
+	x := s.recentSequences.get(o.Sequence)
 	a, _ := x.classify(o.N)
 	return a
 }

@@ -12,8 +12,8 @@ import (
 func TestOvertakenPublicationsAreDeliveredOnce(t *testing.T) {
 	for seed := range uint64(5000) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		var sessions [4][]wire.OnceStreamPosition
-		var after []wire.OnceStreamDependency
+		var sessions [4][]wire.OnceSequencePosition
+		var after []wire.OnceSequenceDependency
 		subscribed := random.Uint64() | random.Uint64()
 		acked := uint64(0)
 		inFlight := 0
@@ -21,13 +21,13 @@ func TestOvertakenPublicationsAreDeliveredOnce(t *testing.T) {
 			sent := acked + 1 + random.Uint64N(6)
 			for n := acked + 1; n <= sent; n++ {
 				if subscribed>>n&1 != 0 {
-					sessions[i] = append(sessions[i], wire.OnceStreamPosition{Stream: 1, N: n, After: after})
+					sessions[i] = append(sessions[i], wire.OnceSequencePosition{Sequence: 1, N: n, After: after})
 					inFlight++
 				}
 			}
 			acked += random.Uint64N(sent - acked + 1)
 			// a batch shares a receipt
-			after = append(after, wire.OnceStreamDependency{N: acked + random.Uint64N(sent-acked+1)})
+			after = append(after, wire.OnceSequenceDependency{N: acked + random.Uint64N(sent-acked+1)})
 		}
 		s := new(Store)
 		seen := map[uint64]bool{}
@@ -47,10 +47,10 @@ func TestOvertakenPublicationsAreDeliveredOnce(t *testing.T) {
 func TestAlternatingPublisherLosesNothingWithinTheLimits(t *testing.T) {
 	s := new(Store)
 	now := int64(1)
-	stream := uint64(0)
+	sequence := uint64(0)
 	arrive := func(first, count uint64) (lateCount int) {
 		for n := first; n <= 2*count; n += 2 {
-			if s.RecordArrival(now, &wire.OnceStreamPosition{Stream: stream, N: n, Older: n - 1}, 0).IsLate() {
+			if s.RecordArrival(now, &wire.OnceSequencePosition{Sequence: sequence, N: n, Older: n - 1}, 0).IsLate() {
 				lateCount++
 			}
 		}
@@ -58,7 +58,7 @@ func TestAlternatingPublisherLosesNothingWithinTheLimits(t *testing.T) {
 	}
 	expectLate := func(delayed uint64, want int) {
 		t.Helper()
-		stream++
+		sequence++
 		arrive(2, delayed)
 		if got := arrive(1, delayed); got != want {
 			t.Errorf("%d of %d delayed events arrive, want %d", got, delayed, want)
@@ -67,10 +67,10 @@ func TestAlternatingPublisherLosesNothingWithinTheLimits(t *testing.T) {
 	expectLate(1000, 1000)
 	expectLate(maxOvertakenRanges+1, maxOvertakenRanges)
 	for range maxOvertakenRangesPerWorker / maxOvertakenRanges {
-		stream++
+		sequence++
 		arrive(2, maxOvertakenRanges)
 	}
 	expectLate(1000, reservedOvertakenRanges)
-	now += 2 * onceStreamRetention
+	now += 2 * onceSequenceRetention
 	expectLate(1000, 1000)
 }

@@ -163,7 +163,7 @@ func (r *SessionReader) FinishAddingSubscriptions() {
 }
 
 // restoreSeenEvents records the events that the client has already received. It includes the events
-// of subscriptions that have ended, because earlier events of the same x_once streams must not
+// of subscriptions that have ended, because earlier events of the same publisher sequences must not
 // follow them. It also includes the events of subscriptions that the client has listed but the
 // position lacks, because those events may not have reached this node yet.
 func (r *SessionReader) restoreSeenEvents(p *Position, seen []SeenEvent) {
@@ -190,7 +190,7 @@ func (r *SessionReader) restoreSeenEvents(p *Position, seen []SeenEvent) {
 func (r *SessionReader) restoreFromPosition(p *Position) {
 	s := r.store
 	r.restoreFloors(p)
-	r.onceStreams.restore(p, s)
+	r.onceSequences.restore(p, s)
 
 	issuedAt := s.now
 	if o := s.nodesByID[p.issuerNodeID]; o != nil {
@@ -211,7 +211,7 @@ func (r *SessionReader) restoreFromPosition(p *Position) {
 	}
 
 	for _, c := range p.cursors {
-		c.recall.isActive = r.mayLackStreams(p)
+		c.recall.isActive = r.mayLackSequences(p)
 		r.restoreCursor(c, issuedAt)
 	}
 

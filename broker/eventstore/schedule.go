@@ -97,7 +97,7 @@ func (r *SessionReader) sendPositionAfterEvent() {
 // removeExpired removes the entries that a position no longer needs.
 func (r *SessionReader) removeExpired() {
 	r.isExpiryDue = false
-	r.onceStreams.removeExpired(r.store.now, &r.store.streamStates)
+	r.onceSequences.removeExpired(r.store.now, &r.store.sequenceStates)
 	r.receivedEvents.removeExpired(r.store.now)
 }
 

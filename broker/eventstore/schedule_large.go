@@ -8,8 +8,9 @@ package eventstore
 // every node, whatever its release. A worker with such readers also keeps its events longer by the
 // same time, for the clients that return after resume_grace.
 
-// minStreamsInLargePosition is the number of streams from which a position has the longer period.
-const minStreamsInLargePosition = 100
+// minSequencesInLargePosition is the number of sequences from which a position has the longer
+// period.
+const minSequencesInLargePosition = 100
 
 // recordAgeExtension is a temporary addition to maxRecordAge.
 type recordAgeExtension struct{ duration, endsAt int64 }
@@ -27,8 +28,8 @@ func (r *SessionReader) choosePeriod() {
 	r.addedPeriod = 0
 
 	// A buffer below the default size may be too small for the events of a longer period.
-	streamCount, _ := r.streamsForPosition()
-	if streamCount < minStreamsInLargePosition || s.config.BufferBytes < DefaultBufferBytes {
+	sequenceCount, _ := r.sequencesForPosition()
+	if sequenceCount < minSequencesInLargePosition || s.config.BufferBytes < DefaultBufferBytes {
 		return
 	}
 

@@ -17,7 +17,7 @@ type signaturePurpose byte
 const (
 	purposePositionToken signaturePurpose = iota + 1
 	purposeReceiptToken
-	purposeStreamName
+	purposeSequenceName
 	purposeSessionsProof
 	purposeReceiptProof
 	purposePublicationID

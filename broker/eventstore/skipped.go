@@ -2,17 +2,17 @@ package eventstore
 
 import "slices"
 
-// A reader discards a publication that its x_once stream has already passed, and sends a gap notice
-// if the subscription may lack it. A predecessor that the reader has stopped waiting for can
+// A reader discards a publication that its publisher sequence has already passed, and sends a gap
+// notice if the subscription may lack it. A predecessor that the reader has stopped waiting for can
 // concern any subscription. An event that a result of kleeblatt.session.last has lacked
 // (orphans.go) concerns only the subscription of that call.
 //
-// A stream's skippedAfter and skippedUpTo enclose all such publications, and its skippedRanges
-// narrow that down by subscription. Dropping all ranges of a stream can therefore cause a needless
-// notice, but never a silent loss.
+// A sequence's skippedAfter and skippedUpTo enclose all such publications, and its skippedRanges
+// narrow that down by subscription. Dropping all ranges of a sequence can therefore cause a
+// needless notice, but never a silent loss.
 //
-// A position carries all ranges of a stream or none. Like floors (floors_position.go), they are
-// written as streams:
+// A position carries all ranges of a sequence or none. Like floors (floors_position.go), they are
+// written as sequences:
 //
 //	id                    skippedRangeID
 //	highestDeliveredSeq   skippedRange.upTo
@@ -24,14 +24,14 @@ const (
 	skippedRangeMarker = floorMarker | floorMarker>>1
 
 	allSubscriptions = 0 // not a valid subscription id
-	// maxSkippedRanges limits the ranges of a stream. Further subscriptions extend the range for
+	// maxSkippedRanges limits the ranges of a sequence. Further subscriptions extend the range for
 	// allSubscriptions. A retry can then cause a needless out_of_order on the session's other
 	// subscriptions.
 	maxSkippedRanges = 16
 )
 
-// skippedRange holds the stream numbers in (after, upTo] that a subscription may lack. It is empty
-// if upTo is 0.
+// skippedRange holds the sequence numbers in (after, upTo] that a subscription may lack. It is
+// empty if upTo is 0.
 type skippedRange struct{ subscription, after, upTo uint64 }
 
 // extend makes the range enclose another one, and reports whether it has grown.
@@ -44,11 +44,11 @@ func (r *skippedRange) extend(other skippedRange) bool {
 	return *r != previous
 }
 
-// recordSkipped adds a range to a stream, and reports whether that has changed anything.
-func (r *SessionReader) recordSkipped(x *onceStreamState, added skippedRange) bool {
+// recordSkipped adds a range to a sequence, and reports whether that has changed anything.
+func (r *SessionReader) recordSkipped(x *onceSequenceState, added skippedRange) bool {
 	whole := skippedRange{allSubscriptions, x.skippedAfter, x.skippedUpTo}
 	if x.skippedRanges == nil && added.subscription != allSubscriptions {
-		x.skippedRanges = append(r.store.streamStates.spaceForRanges(x), whole)
+		x.skippedRanges = append(r.store.sequenceStates.spaceForRanges(x), whole)
 	}
 
 	hasGrown := whole.extend(added)
@@ -75,34 +75,34 @@ func (r *SessionReader) recordSkipped(x *onceStreamState, added skippedRange) bo
 
 // mayLack reports whether a subscription may lack the publication n, which lies between
 // skippedAfter and skippedUpTo.
-func (s *onceStreamState) mayLack(subscription, n uint64) bool {
+func (s *onceSequenceState) mayLack(subscription, n uint64) bool {
 	return s.skippedRanges == nil || slices.ContainsFunc(s.skippedRanges, func(k skippedRange) bool {
 		return (k.subscription == subscription || k.subscription == allSubscriptions) && k.after < n && n <= k.upTo
 	})
 }
 
-// skippedRangeID returns the id of a stream's i-th range in a position. It depends on the node that
-// issues the position, because release 0.7 passes the ranges on without updating them. They then no
-// longer count.
-func skippedRangeID(issuer, streamInPosition uint64, i int) uint64 {
-	return sipHash([2]uint64{issuer, streamInPosition}, uint64(i))
+// skippedRangeID returns the id of a sequence's i-th range in a position. It depends on the node
+// that issues the position, because release 0.7 passes the ranges on without updating them. They
+// then no longer count.
+func skippedRangeID(issuer, sequenceInPosition uint64, i int) uint64 {
+	return sipHash([2]uint64{issuer, sequenceInPosition}, uint64(i))
 }
 
-// appendSkippedRanges appends the ranges of the latest streams, as far as they fit in limit
+// appendSkippedRanges appends the ranges of the latest sequences, as far as they fit in limit
 // entries.
-func (r *SessionReader) appendSkippedRanges(entries []streamEntry, streamCount, limit int) []streamEntry {
+func (r *SessionReader) appendSkippedRanges(entries []sequenceEntry, sequenceCount, limit int) []sequenceEntry {
 	if limit <= 0 {
 		return entries
 	}
 
 	s := r.store
-	r.onceStreams.eachLatest(streamCount, &s.streamStates, func(x *onceStreamState, lastUsedAt int64) {
+	r.onceSequences.eachLatest(sequenceCount, &s.sequenceStates, func(x *onceSequenceState, lastUsedAt int64) {
 		if len(entries)+len(x.skippedRanges) > limit {
 			return
 		}
 
 		for i, k := range x.skippedRanges {
-			entries = append(entries, streamEntry{
+			entries = append(entries, sequenceEntry{
 				id:                  skippedRangeID(s.ownLog.source.Node, x.idInPositions, i),
 				highestDeliveredSeq: k.upTo,
 				skippedAfter:        skippedRangeMarker | k.subscription,
@@ -114,10 +114,10 @@ func (r *SessionReader) appendSkippedRanges(entries []streamEntry, streamCount, 
 	return entries
 }
 
-// attachSkippedRanges gives the streams of a parsed position their ranges.
+// attachSkippedRanges gives the sequences of a parsed position their ranges.
 func (p *Position) attachSkippedRanges() {
 	byID := map[uint64]skippedRange{}
-	for _, e := range p.onceStreams {
+	for _, e := range p.onceSequences {
 		if e.skippedAfter&skippedRangeMarker == skippedRangeMarker {
 			byID[e.id] = skippedRange{e.skippedAfter &^ skippedRangeMarker, e.skippedUpTo, e.highestDeliveredSeq}
 		}
@@ -127,7 +127,7 @@ func (p *Position) attachSkippedRanges() {
 	}
 
 	p.skippedRanges = map[uint64][]skippedRange{}
-	for _, e := range p.onceStreams {
+	for _, e := range p.onceSequences {
 		var ranges []skippedRange
 		for i := 0; e.skippedUpTo != 0 && i < maxSkippedRanges; i++ {
 			k, ok := byID[skippedRangeID(p.issuerNodeID, e.id, i)]

@@ -10,14 +10,14 @@ import (
 // subscriptions.
 func TestSkippedRangesSurviveAResume(t *testing.T) {
 	for name, test := range map[string]struct {
-		streams, subscriptions uint64
-		isPassedOn, isExact    bool
+		sequences, subscriptions uint64
+		isPassedOn, isExact      bool
 	}{
-		"within the limits":  {streams: 4, subscriptions: maxSkippedRanges - 1, isExact: true},
-		"many subscriptions": {streams: 1, subscriptions: 3 * maxSkippedRanges},
-		"many streams":       {streams: maxListedStreams - 10, subscriptions: 3},
-		"packed streams":     {streams: maxStreamsPerReader, subscriptions: 3},
-		"passed on":          {streams: 1, subscriptions: 3, isPassedOn: true},
+		"within the limits":  {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true},
+		"many subscriptions": {sequences: 1, subscriptions: 3 * maxSkippedRanges},
+		"many streams":       {sequences: maxListedSequences - 10, subscriptions: 3},
+		"packed streams":     {sequences: maxSequencesPerReader, subscriptions: 3},
+		"passed on":          {sequences: 1, subscriptions: 3, isPassedOn: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 1))
@@ -28,11 +28,11 @@ func TestSkippedRangesSurviveAResume(t *testing.T) {
 				if id != allSubscriptions {
 					r.AddSubscription(1, id, id, 0)
 				}
-				for stream := uint64(1); stream <= test.streams; stream++ {
+				for sequence := uint64(1); sequence <= test.sequences; sequence++ {
 					after := random.Uint64N(20)
 					k := skippedRange{id, after, after + 2}
-					r.useStream(stream, func(x *onceStreamState) { r.recordSkipped(x, k) })
-					skipped[stream] = append(skipped[stream], k)
+					r.useSequence(sequence, func(x *onceSequenceState) { r.recordSkipped(x, k) })
+					skipped[sequence] = append(skipped[sequence], k)
 				}
 			}
 			body, _ := s.signer.decodeToken(purposePositionToken, "", slices.Clone(r.encodePosition()))
@@ -45,11 +45,11 @@ func TestSkippedRangesSurviveAResume(t *testing.T) {
 			}
 			next, _ := s.Resume(1,
 				&Resume{SessionSlot: 1, Position: p, KeptSubscriptions: []ResumingSubscription{{ID: 1}}})
-			if got := next.onceStreams.count; got != len(skipped) {
+			if got := next.onceSequences.count; got != len(skipped) {
 				t.Fatalf("the next session has %d streams, want %d", got, len(skipped))
 			}
-			for stream, ranges := range skipped {
-				x := next.onceStreams.find(stream, s)
+			for sequence, ranges := range skipped {
+				x := next.onceSequences.find(sequence, s)
 				for _, own := range ranges[1:] {
 					for n := range uint64(25) {
 						want := slices.ContainsFunc(ranges, func(k skippedRange) bool {
@@ -58,7 +58,7 @@ func TestSkippedRangesSurviveAResume(t *testing.T) {
 						got := x.skippedAfter < n && n <= x.skippedUpTo && x.mayLack(own.subscription, n)
 						if got != want && (want || test.isExact) {
 							t.Fatalf("subscription %d gets a notice for %d of stream %d: got %t, want %t",
-								own.subscription, n, stream, got, want)
+								own.subscription, n, sequence, got, want)
 						}
 					}
 				}

@@ -59,7 +59,7 @@ type Config struct {
 	// frames; 0 means defaultReaderUpdatesPerTick. The simulator lowers it.
 	ReadersPerBatch int
 	// StepLimit, unless 0, replaces the bounds on the cursors and positions of one tick, and
-	// the sizes from which readers share streams and filter floors. It also lowers the bytes that
+	// the sizes from which readers share sequences and filter floors. It also lowers the bytes that
 	// merges hold and deliver at once. The simulator sets it.
 	StepLimit int
 	// BytesBetweenPositions, unless 0, lowers bytesBetweenPositions, and the allowance for
@@ -88,7 +88,7 @@ type Stats struct {
 	// have ended a wait.
 	FetchTimeouts, DependencyTimeouts uint64
 	RejectedBatches                   uint64 // the batches that a replica has ignored because it lacked an earlier one
-	SharedStreamChanges               uint64 // how often a reader has changed a stream whose state others held too
+	SharedSequenceChanges             uint64 // how often a reader has changed a sequence whose state others held too
 
 	HeldBytes int // the current memory of the events that merges hold
 	// MergeTimeouts and MergeOverflows count the merges that have stopped waiting for a source,
@@ -105,7 +105,8 @@ type Store struct {
 	config Config
 	host   Host
 	signer signer
-	// the part of the key for x_once publication ids that all streams share, see streamIDGenerator
+	// the part of the key for x_once publication ids that all sequences share, see
+	// sequenceIDGenerator
 	publicationIDKey uint64
 	now              int64
 	rosterView       RosterView
@@ -132,9 +133,9 @@ type Store struct {
 	currentDelivery currentPublication
 	confirmations   confirmationState
 	syncs           syncState
-	recentStreams   recentStreams
-	streamStates    streamTable
-	currentSearch   streamSearch // see searchForCurrentStream
+	recentSequences recentSequences
+	sequenceStates  sequenceTable
+	currentSearch   sequenceSearch // see searchForCurrentSequence
 	newerValues     NewerValues
 	floors          Floors
 
@@ -143,7 +144,7 @@ type Store struct {
 	messagesToSelf     [][]byte      // messages that this worker has sent to itself and not handled yet
 	encoder            messageEncoder
 	valueEncoder       messageEncoder // for the LastValues of a position
-	packedEncoder      messageEncoder // for the packed streams of a position
+	packedEncoder      messageEncoder // for the packed sequences of a position
 	wakeAt             int64
 	nextHousekeepingAt int64 // when housekeeping runs next; 0 if the store is idle
 }

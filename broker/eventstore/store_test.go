@@ -150,17 +150,17 @@ func TestForgeryWithThePublicKey(t *testing.T) {
 		t.Errorf("sessions that cannot be verified: %v, %v", p, err)
 	}
 
-	x := n.store.NewOnceStream("ann", []byte("stream"))
+	x := n.store.NewOnceSequence("ann", []byte("stream"))
 	receipt := slices.Clone(n.store.SignReceipt(x, 1, 100, 0))
-	if err := n.store.ContinueOnceStream(n.now, x, receipt); err != nil {
+	if err := n.store.ContinueOnceSequence(n.now, x, receipt); err != nil {
 		t.Fatal(err)
 	}
-	if n.store.ContinueOnceStream(n.now, n.store.NewOnceStream("bob", []byte("stream")), receipt) == nil {
+	if n.store.ContinueOnceSequence(n.now, n.store.NewOnceSequence("bob", []byte("stream")), receipt) == nil {
 		t.Error("another user's receipt is accepted")
 	}
 	b = body(t, receipt)
 	b[slices.Index(b, 100)] = 120 // a number that subscribers would wait for
-	if n.store.ContinueOnceStream(n.now, x, forger.encodeToken(purposeReceiptToken, x.receiptScope, b)) == nil {
+	if n.store.ContinueOnceSequence(n.now, x, forger.encodeToken(purposeReceiptToken, x.receiptScope, b)) == nil {
 		t.Error("a receipt with another number is accepted")
 	}
 }
@@ -279,12 +279,12 @@ func FuzzToken(f *testing.F) {
 	n, _ := linked()
 	n.run(minute)
 	f.Add(body(f, n.position))
-	f.Add(body(f, n.store.SignReceipt(n.store.NewOnceStream("ann", nil), 1, 2, 3)))
+	f.Add(body(f, n.store.SignReceipt(n.store.NewOnceSequence("ann", nil), 1, 2, 3)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, _ := linked()
 		forger := newSigner(nil)
-		x := n.store.NewOnceStream("ann", nil)
-		_ = n.store.ContinueOnceStream(n.now, x,
+		x := n.store.NewOnceSequence("ann", nil)
+		_ = n.store.ContinueOnceSequence(n.now, x,
 			forger.encodeToken(purposeReceiptToken, x.receiptScope, slices.Clone(b)))
 		p, err := n.store.ParsePosition(n.now, "ann", forger.encodeToken(purposePositionToken, "ann", slices.Clone(b)))
 		if err != nil {

@@ -23,7 +23,7 @@ type ValueScope struct {
 // topic.
 //
 // A value that is newer than a late publication arrives no earlier than the publication that has
-// overtaken it. Values are therefore recorded only for onceStreamRetention after an overtake. If
+// overtaken it. Values are therefore recorded only for onceSequenceRetention after an overtake. If
 // some are no longer known, a late publication counts as outdated.
 type NewerValues struct {
 	currentGeneration, previousGeneration map[valueKey]valueRecord
@@ -37,13 +37,13 @@ type NewerValues struct {
 type valueKey struct {
 	ValueScope
 	realmHash, topicHash uint64
-	stream               uint64 // 0 for the topic's last value from any publisher
+	sequence             uint64 // 0 for the topic's last value from any publisher
 }
 
 type valueRecord struct {
-	seq      uint64         // with a stream: its highest number on the topic
-	follows  overtakeSerial // without a stream: the last overtake before the value
-	nodeSlot uint8          // without a stream: the publisher's node
+	seq      uint64         // with a sequence: its highest number on the topic
+	follows  overtakeSerial // without a sequence: the last overtake before the value
+	nodeSlot uint8          // without a sequence: the publisher's node
 }
 
 // NewerValues returns the worker's record of values.
@@ -54,7 +54,7 @@ func (v *NewerValues) IsRecording() bool { return v.recordsUntil != 0 }
 
 func (v *NewerValues) recordOvertake(now int64) overtakeSerial {
 	v.latest++
-	v.recordsUntil = now + onceStreamRetention
+	v.recordsUntil = now + onceSequenceRetention
 	return v.latest
 }
 
@@ -94,8 +94,8 @@ func (v *NewerValues) Record(now int64, scope ValueScope, f *wire.Frame, a Arriv
 	if !a.IsLate() {
 		v.currentGeneration[k] = valueRecord{follows: v.latest, nodeSlot: nodeSlot}
 	}
-	if f.Flags&wire.FlagOnceStream != 0 {
-		k.stream = f.Once.Stream
+	if f.Flags&wire.FlagOnceSequence != 0 {
+		k.sequence = f.Once.Sequence
 		v.currentGeneration[k] = valueRecord{seq: max(f.Once.N, v.get(k).seq)}
 	}
 }
@@ -114,30 +114,30 @@ func (v *NewerValues) HasNewer(scope ValueScope, f *wire.Frame, a Arrival, nodeS
 		return true
 	}
 
-	k.stream = f.Once.Stream
+	k.sequence = f.Once.Sequence
 	return v.get(k).seq > f.Once.N
 }
 
-// FollowsInStream reports whether the publication with the given id is a later one of the x_once
-// stream of o.
-func (s *Store) FollowsInStream(publication uint64, o *wire.OnceStreamPosition) bool {
-	return s.idGeneratorOf(o.Stream).numberOf(publication, o.N) > o.N
+// FollowsInSequence reports whether the publication with the given id is a later one of the x_once
+// sequence of o.
+func (s *Store) FollowsInSequence(publication uint64, o *wire.OnceSequencePosition) bool {
+	return s.idGeneratorOf(o.Sequence).numberOf(publication, o.N) > o.N
 }
 
-// Predecessors identifies the last 65,536 publications that an x_once stream has had in earlier
+// Predecessors identifies the last 65,536 publications that a publisher sequence has had in earlier
 // sessions. It is immutable.
 type Predecessors struct {
-	ids  streamIDGenerator
+	ids  sequenceIDGenerator
 	upTo uint64
 }
 
 // PredecessorsOf returns the publications that o may overtake, and false if there are none.
-func (s *Store) PredecessorsOf(o *wire.OnceStreamPosition) (Predecessors, bool) {
+func (s *Store) PredecessorsOf(o *wire.OnceSequencePosition) (Predecessors, bool) {
 	upTo := acknowledgedElsewhere(o)
 	if upTo == 0 {
 		return Predecessors{}, false
 	}
-	return Predecessors{s.idGeneratorOf(o.Stream), upTo}, true
+	return Predecessors{s.idGeneratorOf(o.Sequence), upTo}, true
 }
 
 // Contains reports whether the publication with the given id is a predecessor.

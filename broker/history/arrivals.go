@@ -44,7 +44,7 @@ func hashTopic(realm, topic []byte) uint32 {
 
 // Add remembers a publication if it has x_once.
 func (r *RecentArrivals) Add(now int64, f *wire.Frame) {
-	if f.Flags&wire.FlagOnceStream == 0 || f.IsHeldCopy() {
+	if f.Flags&wire.FlagOnceSequence == 0 || f.IsHeldCopy() {
 		return
 	}
 

@@ -19,7 +19,7 @@ type PastEvents struct {
 	PossibleDuplicates []eventstore.PastEvent
 	// UnreachableSourceLastNumbers holds, for each unreachable source, its highest publication
 	// number among Events.
-	UnreachableSourceLastNumbers []wire.OnceStreamDependency
+	UnreachableSourceLastNumbers []wire.OnceSequenceDependency
 	// HasOlder is true if the topic has had events older than those in Events. MayLackEvictedEvents
 	// is true if Events may be incomplete because of the memory budget or of retries.
 	HasOlder, MayLackEvictedEvents bool
@@ -135,36 +135,36 @@ func (b *LiveEventBuffer) MergeWithStored(
 func (b *LiveEventBuffer) AwaitsOvertakenEvent(stored *FetchedHistory, s Subscriber) bool {
 	m := pastMerger{buffer: b, subscriber: s, stored: stored.parser.parsed}
 	return slices.ContainsFunc(m.stored, func(e parsedRecord) bool {
-		return e.publicationKey.Stream != 0 && m.isInTransit(e) && m.isOvertaken(e)
+		return e.publicationKey.Sequence != 0 && m.isInTransit(e) && m.isOvertaken(e)
 	})
 }
 
-// LatestByStream returns, sorted, the latest publication of each x_once stream that the session in
-// q has read in the past, or that the limits have kept from it.
-func (b *LiveEventBuffer) LatestByStream(
+// LatestBySequence returns, sorted, the latest publication of each publisher sequence that the
+// session in q has read in the past, or that the limits have kept from it.
+func (b *LiveEventBuffer) LatestBySequence(
 	stored *FetchedHistory,
 	truncation wire.HistoryTruncation,
 	q *topics.HistoryQuery,
 ) (keys []wire.PublicationKey) {
 	for _, records := range [][]parsedRecord{stored.parser.parsed, parseRecords(b.records)} {
 		for _, e := range records {
-			if e.publicationKey.Stream != 0 && b.isReadable(e, q) {
+			if e.publicationKey.Sequence != 0 && b.isReadable(e, q) {
 				keys = append(keys, e.publicationKey)
 			}
 		}
 	}
 
-	for stream, n := range b.lastDroppedByStream {
-		keys = append(keys, wire.PublicationKey{Stream: stream, N: n})
+	for sequence, n := range b.lastDroppedBySequence {
+		keys = append(keys, wire.PublicationKey{Sequence: sequence, N: n})
 	}
 	if truncation.LastDropped != nil {
 		keys = append(keys, *truncation.LastDropped...)
 	}
 
 	slices.SortFunc(keys, func(x, y wire.PublicationKey) int {
-		return cmp.Or(cmp.Compare(x.Stream, y.Stream), cmp.Compare(y.N, x.N))
+		return cmp.Or(cmp.Compare(x.Sequence, y.Sequence), cmp.Compare(y.N, x.N))
 	})
-	return slices.CompactFunc(keys, func(x, y wire.PublicationKey) bool { return x.Stream == y.Stream })
+	return slices.CompactFunc(keys, func(x, y wire.PublicationKey) bool { return x.Sequence == y.Sequence })
 }
 
 func (b *LiveEventBuffer) isReadable(e parsedRecord, q *topics.HistoryQuery) bool {
@@ -174,7 +174,7 @@ func (b *LiveEventBuffer) isReadable(e parsedRecord, q *topics.HistoryQuery) boo
 func (p *PastEvents) add(e parsedRecord, x eventstore.DeliveryProgress) {
 	ahead := !x.WillDeliverLaterEvents && e.publicationNumber > x.ProcessedUpTo
 	p.Events = append(p.Events, e.event)
-	if ahead || e.publicationKey.Stream != 0 {
+	if ahead || e.publicationKey.Sequence != 0 {
 		p.PossibleDuplicates = append(p.PossibleDuplicates, eventstore.PastEvent{
 			PublicationKey: e.publicationKey,
 			Source:         e.source,
@@ -187,13 +187,13 @@ func (p *PastEvents) add(e parsedRecord, x eventstore.DeliveryProgress) {
 		return
 	}
 
-	i := slices.IndexFunc(p.UnreachableSourceLastNumbers, func(d wire.OnceStreamDependency) bool {
+	i := slices.IndexFunc(p.UnreachableSourceLastNumbers, func(d wire.OnceSequenceDependency) bool {
 		return d.Source == e.source
 	})
 	if i < 0 {
 		i = len(p.UnreachableSourceLastNumbers)
 		p.UnreachableSourceLastNumbers = append(p.UnreachableSourceLastNumbers,
-			wire.OnceStreamDependency{Source: e.source})
+			wire.OnceSequenceDependency{Source: e.source})
 	}
 
 	p.UnreachableSourceLastNumbers[i].Number = max(p.UnreachableSourceLastNumbers[i].Number, e.publicationNumber)

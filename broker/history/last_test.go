@@ -104,8 +104,8 @@ func TestJoinDistinguishesBacklogFromNewEvents(t *testing.T) {
 func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
 	attempt := func(id, number uint64) *wire.Frame {
 		f := numberedFrame(id)
-		f.Flags |= wire.FlagOnceStream
-		f.Once.Stream = 9
+		f.Flags |= wire.FlagOnceSequence
+		f.Once.Sequence = 9
 		f.Once.N = number
 		return f
 	}
@@ -147,13 +147,13 @@ func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
 	}
 }
 
-// onceFrame returns a publication whose x_once stream and number are the last two digits of its id.
-// Stream 0 stands for no x_once. Ids above 100 are thus retries through another node.
+// onceFrame returns a publication whose publisher sequence and number are the last two digits of
+// its id. Sequence 0 stands for no x_once. Ids above 100 are thus retries through another node.
 func onceFrame(id uint64) *wire.Frame {
 	f := numberedFrame(id)
-	if stream := id / 10 % 10; stream != 0 {
-		f.Flags |= wire.FlagOnceStream
-		f.Once.Stream = stream
+	if sequence := id / 10 % 10; sequence != 0 {
+		f.Flags |= wire.FlagOnceSequence
+		f.Once.Sequence = sequence
 		f.Once.N = id % 10
 	}
 	return f
@@ -167,10 +167,10 @@ func (untracked) ProgressOf(wire.Source) eventstore.DeliveryProgress {
 	return eventstore.DeliveryProgress{ProcessedUpTo: 1, WillDeliverLaterEvents: true}
 }
 
-// The buffer holds four events. The history has dropped stream 1 up to number 5.
+// The buffer holds four events. The history has dropped sequence 1 up to number 5.
 func TestMergeLosesNothingSilently(t *testing.T) {
 	limits := route.TopicLimits{Events: 100, Bytes: len(AppendRecordFrame(nil, onceFrame(199)))}
-	truncation := wire.HistoryTruncation{Truncated: true, LastDropped: &[]wire.PublicationKey{{Stream: 1, N: 5}}}
+	truncation := wire.HistoryTruncation{Truncated: true, LastDropped: &[]wire.PublicationKey{{Sequence: 1, N: 5}}}
 	type ids = []uint64
 	for _, c := range []struct {
 		name               string
@@ -293,8 +293,8 @@ func TestPastIncludesARetryInTransitBeforeItsSuccessor(t *testing.T) {
 	var stored []wire.HistoryRecord
 	for i, id := range []uint64{12, 11, 13} {
 		f := numberedFrame(id)
-		f.Flags |= wire.FlagOnceStream
-		f.Once = wire.OnceStreamPosition{Stream: 1, N: uint64(i + 1)}
+		f.Flags |= wire.FlagOnceSequence
+		f.Once = wire.OnceSequencePosition{Sequence: 1, N: uint64(i + 1)}
 		stored = append(stored,
 			wire.HistoryRecord{Stamp: int64(i + 1), ID: id, Frame: string(wire.AppendFrame(nil, f))})
 	}

@@ -16,8 +16,8 @@ const (
 	spareLiveEvents = 256
 	liveBytesFactor = 4
 
-	maxDroppedStreams  = 256
-	maxDroppedArrivals = 1024
+	maxDroppedSequences = 256
+	maxDroppedArrivals  = 1024
 )
 
 // LiveEventBuffer collects the live publications to one topic that reach a worker while the topic's
@@ -31,9 +31,9 @@ type LiveEventBuffer struct {
 
 	droppedCount    int           // how many of the oldest records were dropped because of the limits
 	droppedArrivals []liveArrival // the latest maxDroppedArrivals of them, oldest first
-	// lastDroppedByStream holds the highest number among the dropped records of up to
-	// maxDroppedStreams x_once streams.
-	lastDroppedByStream map[uint64]uint64
+	// lastDroppedBySequence holds the highest number among the dropped records of up to
+	// maxDroppedSequences publisher sequences.
+	lastDroppedBySequence map[uint64]uint64
 }
 
 // publishAttempt identifies one attempt of a publication. A retry has the same key, but another
@@ -146,10 +146,10 @@ func (b *LiveEventBuffer) dropOldest() {
 	b.droppedCount++
 }
 
-// hasDropped reports whether an x_once publication, or a later one of its stream, has left the
+// hasDropped reports whether an x_once publication, or a later one of its sequence, has left the
 // buffer. Any further copy is a late one.
 func (b *LiveEventBuffer) hasDropped(k wire.PublicationKey) bool {
-	return k.Stream != 0 && k.N <= b.lastDroppedByStream[k.Stream]
+	return k.Sequence != 0 && k.N <= b.lastDroppedBySequence[k.Sequence]
 }
 
 func (b *LiveEventBuffer) rememberDropped(a liveArrival) {
@@ -159,14 +159,14 @@ func (b *LiveEventBuffer) rememberDropped(a liveArrival) {
 	b.droppedArrivals = append(b.droppedArrivals, a)
 
 	k := a.publicationKey
-	last, known := b.lastDroppedByStream[k.Stream]
-	if k.Stream == 0 || (!known && len(b.lastDroppedByStream) >= maxDroppedStreams) {
+	last, known := b.lastDroppedBySequence[k.Sequence]
+	if k.Sequence == 0 || (!known && len(b.lastDroppedBySequence) >= maxDroppedSequences) {
 		return
 	}
-	if b.lastDroppedByStream == nil {
-		b.lastDroppedByStream = map[uint64]uint64{}
+	if b.lastDroppedBySequence == nil {
+		b.lastDroppedBySequence = map[uint64]uint64{}
 	}
-	b.lastDroppedByStream[k.Stream] = max(last, k.N)
+	b.lastDroppedBySequence[k.Sequence] = max(last, k.N)
 }
 
 // attemptsAfterGap looks for a gap: the latest publication that the buffer has dropped since

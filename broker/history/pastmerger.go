@@ -20,8 +20,8 @@ type pastMerger struct {
 	omitsStored bool // a stored event precedes the gap
 	omitsLive   bool // a live event is older than past
 
-	// the highest stored number of each stream that is not in transit; nil until needed
-	pastUpToByStream map[uint64]uint64
+	// the highest stored number of each sequence that is not in transit; nil until needed
+	pastUpToBySequence map[uint64]uint64
 
 	omitsDelayed bool // see PastEvents.AwaitsDelayedSource
 }
@@ -72,19 +72,19 @@ func (m *pastMerger) isInTransit(e parsedRecord) bool {
 }
 
 // isOvertaken reports whether an x_once event in transit belongs in the past, because it could not
-// follow the past in its stream's order. Its successor has come through a faster node, or the
+// follow the past in its sequence's order. Its successor has come through a faster node, or the
 // history stores a retry that a slow clock has stamped.
 func (m *pastMerger) isOvertaken(e parsedRecord) bool {
 	k := e.publicationKey
 	switch {
-	case k.Stream == 0:
+	case k.Sequence == 0:
 		return false
 	case m.subscriber.HasPassed(k):
 		return true
-	case m.pastUpToByStream == nil:
-		_, m.pastUpToByStream = highestNumbers(slices.DeleteFunc(slices.Clone(m.stored), m.isInTransit))
+	case m.pastUpToBySequence == nil:
+		_, m.pastUpToBySequence = highestNumbers(slices.DeleteFunc(slices.Clone(m.stored), m.isInTransit))
 	}
-	return k.N < m.pastUpToByStream[k.Stream]
+	return k.N < m.pastUpToBySequence[k.Sequence]
 }
 
 // findGap returns the result of LiveEventBuffer.attemptsAfterGap. A gap is a publication that is
@@ -106,17 +106,17 @@ func (m *pastMerger) findGap(startIndex int) map[publishAttempt]bool {
 	})
 }
 
-// highestNumbers returns the highest number of each source and of each x_once stream.
-func highestNumbers(records []parsedRecord) (bySource map[wire.Source]uint64, byStream map[uint64]uint64) {
+// highestNumbers returns the highest number of each source and of each publisher sequence.
+func highestNumbers(records []parsedRecord) (bySource map[wire.Source]uint64, bySequence map[uint64]uint64) {
 	bySource = map[wire.Source]uint64{}
-	byStream = map[uint64]uint64{}
+	bySequence = map[uint64]uint64{}
 	for _, e := range records {
 		bySource[e.source] = max(bySource[e.source], e.publicationNumber)
-		if k := e.publicationKey; k.Stream != 0 {
-			byStream[k.Stream] = max(byStream[k.Stream], k.N)
+		if k := e.publicationKey; k.Sequence != 0 {
+			bySequence[k.Sequence] = max(bySequence[k.Sequence], k.N)
 		}
 	}
-	return bySource, byStream
+	return bySource, bySequence
 }
 
 // addStored adds the stored events that will not arrive live and that follow the gap, if there is
@@ -154,18 +154,18 @@ func (m *pastMerger) addLive(live []parsedRecord) {
 		return
 	}
 
-	storedUpTo, storedUpToByStream := highestNumbers(m.past)
+	storedUpTo, storedUpToBySequence := highestNumbers(m.past)
 	// A publication that the history has dropped is usually a late retry. But if the stored events
 	// are all in transit, it may be an original that they have just displaced, and omitting it
 	// would leave a gap after the preceding live events.
 	storedAreInTransit := len(m.stored) > 0 && len(m.isHandled) == 0
-	// A retry through another node can overtake the earlier events of its stream.
-	liveUpToByStream := map[uint64]uint64{}
+	// A retry through another node can overtake the earlier events of its sequence.
+	liveUpToBySequence := map[uint64]uint64{}
 	displacedCount := m.countDisplacedDuringRead(live)
 
 	for i, e := range live {
 		k := e.publicationKey
-		precedesStored := e.publicationNumber < storedUpTo[e.source] || k.N < storedUpToByStream[k.Stream]
+		precedesStored := e.publicationNumber < storedUpTo[e.source] || k.N < storedUpToBySequence[k.Sequence]
 		mayLeaveGap := storedAreInTransit && len(m.past) > 0
 		switch {
 		case m.isHandled[k] || m.buffer.hasDropped(k):
@@ -176,15 +176,15 @@ func (m *pastMerger) addLive(live []parsedRecord) {
 		case i < displacedCount && !slices.ContainsFunc(m.past, e.follows):
 			m.omitsLive = true
 			continue
-		case precedesStored || k.N < liveUpToByStream[k.Stream]:
+		case precedesStored || k.N < liveUpToBySequence[k.Sequence]:
 			m.past = slices.Insert(m.past, m.indexFor(e), e)
 		default:
 			m.past = append(m.past, e)
 		}
 
 		m.isHandled[k] = true
-		if k.Stream != 0 {
-			liveUpToByStream[k.Stream] = max(liveUpToByStream[k.Stream], k.N)
+		if k.Sequence != 0 {
+			liveUpToBySequence[k.Sequence] = max(liveUpToBySequence[k.Sequence], k.N)
 		}
 	}
 }
@@ -226,11 +226,11 @@ func (m *pastMerger) mayBeDisplaced(e parsedRecord) bool {
 }
 
 // indexFor returns the place in m.past of an event that precedes one of its events. The order of
-// x_once streams takes priority over that of sources.
+// publisher sequences takes priority over that of sources.
 func (m *pastMerger) indexFor(e parsedRecord) int {
 	index := slices.IndexFunc(m.past, func(other parsedRecord) bool { return other.follows(e) })
 	for i := index; i < len(m.past); i++ {
-		if e.followsInStream(m.past[i]) {
+		if e.followsInSequence(m.past[i]) {
 			index = i + 1
 		}
 	}
@@ -238,10 +238,10 @@ func (m *pastMerger) indexFor(e parsedRecord) int {
 }
 
 func (r parsedRecord) follows(other parsedRecord) bool {
-	return (r.source == other.source && r.publicationNumber > other.publicationNumber) || r.followsInStream(other)
+	return (r.source == other.source && r.publicationNumber > other.publicationNumber) || r.followsInSequence(other)
 }
 
-func (r parsedRecord) followsInStream(other parsedRecord) bool {
-	return r.publicationKey.Stream != 0 && r.publicationKey.Stream == other.publicationKey.Stream &&
+func (r parsedRecord) followsInSequence(other parsedRecord) bool {
+	return r.publicationKey.Sequence != 0 && r.publicationKey.Sequence == other.publicationKey.Sequence &&
 		r.publicationKey.N > other.publicationKey.N
 }

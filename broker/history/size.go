@@ -55,8 +55,8 @@ func TooLargeForAny(histories []route.HistoryConfig, f *wire.Frame, scratch []by
 }
 
 // AppendRecordFrame encodes a publication for a history with per_topic. It omits the dependencies
-// of an x_once stream, which only order live events, and which differ between the attempts of one
-// publication. It also omits the date and the version, because such a history has its own
+// of a publisher sequence, which only order live events, and which differ between the attempts of
+// one publication. It also omits the date and the version, because such a history has its own
 // timestamps.
 func AppendRecordFrame(dst []byte, f *wire.Frame) []byte {
 	once, flags := f.Once, f.Flags
@@ -76,7 +76,7 @@ func AppendRecordFrame(dst []byte, f *wire.Frame) []byte {
 // the length of the output of AppendRecordFrame. Each attempt of an x_once publication has another
 // source and sequence number, so these count with their largest size.
 func CheckRecordSize(f *wire.Frame, frameBytes int, limits route.TopicLimits) Oversize {
-	if f.Flags&wire.FlagOnceStream != 0 {
+	if f.Flags&wire.FlagOnceSequence != 0 {
 		frameBytes += wire.UnusedUintBytes(f.Node) + wire.UnusedUintBytes(f.Number)
 	}
 	return checkSize(frameBytes-f.Filter.TemporaryBytes(), limits.Bytes)

@@ -223,7 +223,7 @@ func (r *relayInterrupter) afterIteration(p *process) {
 		return
 	}
 
-	peer, found := p.simNode.Peer(r.victim.name)
+	peer, found := p.simNode.PeerView(r.victim.name)
 	isUp := found && peer.Path == link.Up
 	if isUp && r.wasRelayed && !peer.Relayed() {
 		r.observer = nil

@@ -44,7 +44,7 @@ func (s *session) onBuiltinResponse(m *codec.Message) bool {
 		r.payload = m.Payload
 	}
 
-	s.randomClients.ledger.counters.Inquiries++
+	s.randomClients.ledger.counters.Callouts++
 	q.onReply(r)
 	return true
 }

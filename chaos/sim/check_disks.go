@@ -35,8 +35,8 @@ type eventRecords struct {
 // precedes reports whether every history must order e before other.
 func (e *historyEvent) precedes(other *historyEvent) bool {
 	wasAckedEarlier := e.ackedAt != 0 && e.ackedAt < other.firstSentAt
-	isEarlierInStream := e.stream == other.stream && e.number < other.number
-	return wasAckedEarlier || isEarlierInStream
+	isEarlierInSequence := e.sequence == other.sequence && e.number < other.number
+	return wasAckedEarlier || isEarlierInSequence
 }
 
 // mayArriveAfter reports whether a node may have recorded an attempt of e after the other event.
@@ -262,20 +262,20 @@ func (d *diskScenario) onReadResult(read *historyRead) {
 	w := d.world
 	topic := read.topic
 
-	// Every result must have each event once, in its stream's order and within the limit.
+	// Every result must have each event once, in its sequence's order and within the limit.
 	isReturned := make(map[*historyEvent]bool, len(read.returned))
-	latest := map[*eventStream]*historyEvent{}
+	latest := map[*eventSequence]*historyEvent{}
 	for _, returned := range read.returned {
 		e := returned.historyEvent
 		d.observeEffect(e, "returned")
-		if previous := latest[e.stream]; isReturned[e] || e.topic != topic {
+		if previous := latest[e.sequence]; isReturned[e] || e.topic != topic {
 			w.reportViolation("%v has %v twice, or in the wrong topic", read, e)
 		} else if previous != nil && previous.number > e.number {
 			w.reportViolation("%v has %v after %v", read, e, previous)
 		}
 
 		isReturned[e] = true
-		latest[e.stream] = e
+		latest[e.sequence] = e
 	}
 
 	isEvictedTooEarly := read.notice == noticeEvicted && len(topic.events) <= topic.limits.Events

@@ -14,15 +14,15 @@ func (f *follower) report(h *pastHandler, problem string, e *historyEvent) {
 		payloadIndexesOf(h.live))
 }
 
-// isFollowedInStreamBy reports whether other is a later event of the same publisher.
-func (e *historyEvent) isFollowedInStreamBy(other *historyEvent) bool {
-	return other.stream == e.stream && other.number > e.number
+// isFollowedInSequenceBy reports whether other is a later event of the same publisher.
+func (e *historyEvent) isFollowedInSequenceBy(other *historyEvent) bool {
+	return other.sequence == e.sequence && other.number > e.number
 }
 
 // isFollowedInSessionBy reports whether other is a later event, and both were sent only in the same
 // session.
 func (e *historyEvent) isFollowedInSessionBy(other *historyEvent) bool {
-	return e.isFollowedInStreamBy(other) && e.attemptCount == 1 && other.attemptCount == 1 &&
+	return e.isFollowedInSequenceBy(other) && e.attemptCount == 1 && other.attemptCount == 1 &&
 		e.connections[0] == other.connections[0]
 }
 
@@ -32,7 +32,7 @@ func (e *historyEvent) isFollowedInSessionBy(other *historyEvent) bool {
 func (f *follower) checkLiveEvent(h *pastHandler, e *historyEvent) {
 	precedes := e.isFollowedInSessionBy
 	if f.isKept {
-		precedes = e.isFollowedInStreamBy
+		precedes = e.isFollowedInSequenceBy
 	}
 	precedesPast := slices.ContainsFunc(h.past.returned, func(other returnedEvent) bool {
 		return precedes(other.historyEvent)
@@ -95,7 +95,7 @@ func (f *follower) mustFollowPast(x *historyRead, e *historyEvent) bool {
 	}
 
 	hasPredecessor := slices.ContainsFunc(x.returned, func(other returnedEvent) bool {
-		return other.isFollowedInStreamBy(e)
+		return other.isFollowedInSequenceBy(e)
 	})
 	mayBeRemoved := e.mayBeCleared() || f.owner.run.checker.mayHaveExpired(e, x.receivedAt) || x.mayBeLost(e)
 	return x.notice == noticeNone && (hasPredecessor || !x.hasMore) && !mayBeRemoved

@@ -40,7 +40,7 @@ func (w *World) considersAlive(a, b *site) bool {
 	}
 
 	o := w.membership.beliefOf(a, b.name)
-	return o.isAlive && o.incarnation == b.process.simNode.Life() && w.now-o.changedAt >= maxRelayDelay
+	return o.isAlive && o.incarnation == b.process.simNode.Incarnation() && w.now-o.changedAt >= maxRelayDelay
 }
 
 // hasCommonNeighbor reports whether a third node has been linked with both a and b, without any

@@ -43,7 +43,7 @@ func TestSingleFaultsExcuseOnlyEventsOfAForgottenNode(t *testing.T) {
 		topic := r.topics[c.topic]
 		e := &historyEvent{
 			topic:        topic,
-			stream:       &eventStream{},
+			sequence:     &eventSequence{},
 			number:       1,
 			firstSentAt:  w.now,
 			orderedAfter: w.now,

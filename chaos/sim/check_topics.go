@@ -12,7 +12,7 @@ import (
 // (topics_log.go). It does not compute what a history contains, because the order of concurrent
 // events is open. It checks instead that some order explains the result:
 //
-//   - Every result has each event once, in its stream's order, within the limits, and neither
+//   - Every result has each event once, in its sequence's order, within the limits, and neither
 //     cleared nor expired.
 //   - In a result without a notice, an event that was acknowledged before another one was sent
 //     precedes it.
@@ -39,7 +39,7 @@ func (c *historyChecker) checkRead(x *historyRead) {
 		return
 	}
 
-	c.checkStreamOrder(x)
+	c.checkSequenceOrder(x)
 	c.checkNoneRemoved(x)
 	if x.notice != noticeNone {
 		c.checkNotice(x)
@@ -78,25 +78,25 @@ func (c *historyChecker) checkEventsAreValid(x *historyRead) bool {
 	return true
 }
 
-func (c *historyChecker) checkStreamOrder(x *historyRead) {
-	latest := map[*eventStream]*historyEvent{}
+func (c *historyChecker) checkSequenceOrder(x *historyRead) {
+	latest := map[*eventSequence]*historyEvent{}
 	if x.cursor != nil && x.notice == noticeNone {
-		latest[x.cursor.stream] = x.cursor
+		latest[x.cursor.sequence] = x.cursor
 	}
 
 	for _, e := range x.returned {
-		previous := latest[e.stream]
+		previous := latest[e.sequence]
 		if previous != nil && previous.number > e.number {
 			c.reportViolation("%v returns %v after %v: %v", x, e, previous, x.payloadIndexes())
 			return
 		}
 		countIf(&c.counters.OrdersChecked, previous != nil)
-		latest[e.stream] = e.historyEvent
+		latest[e.sequence] = e.historyEvent
 	}
 }
 
-// checkPublicationOrder checks the order of the events of different streams. Live events are in the
-// order of their arrival.
+// checkPublicationOrder checks the order of the events of different sequences. Live events are in
+// the order of their arrival.
 func (c *historyChecker) checkPublicationOrder(x *historyRead) {
 	var newest *historyEvent // of the events so far, the one that must follow the most others
 	for _, e := range x.returned {

@@ -13,14 +13,14 @@ import (
 type scriptedHistory struct {
 	now        int64
 	topic      topicLog
-	streams    map[string]*eventStream
+	sequences  map[string]*eventSequence
 	checker    historyChecker
 	counters   topicCounters
 	violations []string
 }
 
 func newScriptedHistory(limits route.TopicLimits) *scriptedHistory {
-	s := &scriptedHistory{now: int64(time.Hour), topic: topicLog{name: "room"}, streams: map[string]*eventStream{}}
+	s := &scriptedHistory{now: int64(time.Hour), topic: topicLog{name: "room"}, sequences: map[string]*eventSequence{}}
 	s.checker = historyChecker{limits: limits, counters: &s.counters,
 		reportViolation: func(format string, args ...any) {
 			s.violations = append(s.violations, fmt.Sprintf(format, args...))
@@ -34,14 +34,14 @@ func (s *scriptedHistory) wait(d time.Duration) { s.now += int64(d) }
 // acknowledges them all. Events are numbered from 0 in the order in which they are sent.
 func (s *scriptedHistory) publishConcurrently(publishers string) {
 	for _, name := range strings.Split(publishers, "") {
-		if s.streams[name] == nil {
-			s.streams[name] = &eventStream{name: name, usesOnce: true}
+		if s.sequences[name] == nil {
+			s.sequences[name] = &eventSequence{name: name, usesOnce: true}
 		}
 
-		stream := s.streams[name]
-		stream.lastNumber++
+		sequence := s.sequences[name]
+		sequence.lastNumber++
 		s.topic.events = append(s.topic.events, &historyEvent{
-			topic: &s.topic, stream: stream, number: stream.lastNumber, payloadIndex: len(s.topic.events),
+			topic: &s.topic, sequence: sequence, number: sequence.lastNumber, payloadIndex: len(s.topic.events),
 			attemptCount: 1, firstSentAt: s.now, lastSentAt: s.now, orderedAfter: s.now,
 			ackedAt: s.now + int64(time.Millisecond),
 		})

@@ -62,13 +62,14 @@ func (t *tablesChecker) setPairGoals(a, b *site) {
 				x = y
 			}
 		})
-		return x.State == gossip.Reachable && x.Life == own.Life && x.Version == own.Version && x.Hash == own.Hash
+		return x.State == gossip.Reachable && x.Incarnation == own.Incarnation && x.Version == own.Version &&
+			x.Hash == own.Hash
 	})
 
 	var progress windowProgress
 	t.addGoal(fmt.Sprintf("%s has a link to %s whose window drains", a.name, b.name), func() bool {
-		x, found := a.process.simNode.Peer(b.name)
-		y, isMutual := b.process.simNode.Peer(a.name)
+		x, found := a.process.simNode.PeerView(b.name)
+		y, isMutual := b.process.simNode.PeerView(a.name)
 		if !found || !isMutual || x.Path != link.Up || x.Full {
 			return false
 		}

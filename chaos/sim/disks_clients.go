@@ -105,7 +105,7 @@ func (d *diskScenario) onAttempt(a *historyAttempt) {
 	case e.topic.limits.Bytes == maxDiskEventBytes:
 		e.requiredError = wamp.ErrPayloadSizeExceeded
 		e.paddingBytes = maxDiskEventBytes
-	case !e.stream.usesOnce:
+	case !e.sequence.usesOnce:
 		e.requiredError = wamp.ErrInvalidArgument
 	}
 }

@@ -147,8 +147,9 @@ func (s *durableScenario) areConnected(a, b *process) bool {
 
 // canReach reports whether p routes to another process over a link that is up.
 func (p *process) canReach(other *process) bool {
-	peer, known := p.simNode.Peer(other.site.name)
-	return known && peer.Life == other.simNode.Life() && peer.State == gossip.Reachable && peer.Path == link.Up
+	peer, known := p.simNode.PeerView(other.site.name)
+	return known && peer.Incarnation == other.simNode.Incarnation() && peer.State == gossip.Reachable &&
+		peer.Path == link.Up
 }
 
 // jsonClient is a session that uses JSON.

@@ -47,7 +47,7 @@ type faultLevelChange struct {
 // observedNodeState is the last observed state of a process.
 type observedNodeState struct {
 	processID   int // the id of the process; 0 if none runs
-	incarnation gossip.Life
+	incarnation gossip.Incarnation
 }
 
 // observedLinkState is the last observed state of a link.
@@ -240,7 +240,7 @@ func (h *healthHistory) observeNode(i int, s *site) faultLevel {
 		return faultLevelLossy
 	}
 
-	now := observedNodeState{p.id, p.simNode.Life()}
+	now := observedNodeState{p.id, p.simNode.Incarnation()}
 	before := h.lastNodeStates[i]
 	h.lastNodeStates[i] = now
 
@@ -273,7 +273,7 @@ func (h *healthHistory) observeLinks(i int, a *site) {
 	a.process.simNode.EachPeer(func(x *simnode.PeerView) {
 		for j, b := range h.world.sites {
 			o := &h.lastNodeStates[j]
-			if j != i && o.processID != 0 && o.incarnation == x.Life && b.name == x.Name {
+			if j != i && o.processID != 0 && o.incarnation == x.Incarnation && b.name == x.Name {
 				h.currentFaultLevels[i][j] = h.observeLink(a, b, x)
 			}
 		}
@@ -295,7 +295,7 @@ func (h *healthHistory) observeLink(a, b *site, x *simnode.PeerView) faultLevel 
 		now.lastUpAt = h.world.now
 	}
 
-	framesMayBeDiscarded := x.State == gossip.Forgotten || x.State == gossip.Buried ||
+	framesMayBeDiscarded := x.State == gossip.Purged || x.State == gossip.Tombstoned ||
 		h.world.now-now.lastUpAt >= int64(h.world.params.linkDownAfter)-healthSamplingTolerance
 	staysLossless := before.isLossless && !before.droppedPeerSet &&
 		now.endpointStates == before.endpointStates && !framesMayBeDiscarded

@@ -125,7 +125,7 @@ func (l *followerLoad) publishSoon(t *topicLog, n int) {
 			}
 
 			x.publish(t)
-			if x.stream.usesOnce && w.withProbability(0.15) {
+			if x.sequence.usesOnce && w.withProbability(0.15) {
 				w.scheduleAfter(w.randomDuration(0, 2*delay),
 					pickRandom(w.random, []func(){x.reconnect, x.client.conn.close}))
 			}

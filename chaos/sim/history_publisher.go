@@ -29,7 +29,7 @@ type historyPublisher struct {
 	retriesUnacked bool
 	onSession      func(previous *jsonClient) // is called before a session's first publication; may be nil
 
-	stream         *eventStream
+	sequence       *eventSequence
 	receipt        onceReceipt
 	site           *site // nil if no node has accepted clients at the last attempt
 	client         *jsonClient
@@ -49,7 +49,7 @@ type historyAttempt struct {
 	publisher *historyPublisher
 	event     *historyEvent
 	receipt   onceReceipt
-	// predecessors are the stream's earlier events that the receipt does not cover. The history
+	// predecessors are the sequence's earlier events that the receipt does not cover. The history
 	// orders them before the event, even if that moves them back.
 	predecessors []*historyEvent
 	isLateCopy   bool // the event has been acknowledged already
@@ -68,7 +68,7 @@ func (l *historyLoad) addPublisher(w *World, topics []*topicLog, usesOnce bool) 
 		maxUnacked:     maxUnackedPublications,
 		retriesUnacked: usesOnce,
 	}
-	x.stream = &eventStream{name: fmt.Sprint("writer", x.index), usesOnce: usesOnce}
+	x.sequence = &eventSequence{name: fmt.Sprint("writer", x.index), usesOnce: usesOnce}
 	l.publishers = append(l.publishers, x)
 	return x
 }
@@ -103,8 +103,8 @@ func (p *historyPublisher) reconnect() {
 	if !p.retriesUnacked {
 		p.unackedEvents = nil
 	}
-	if !p.stream.usesOnce {
-		p.stream = &eventStream{name: p.stream.name}
+	if !p.sequence.usesOnce {
+		p.sequence = &eventSequence{name: p.sequence.name}
 	}
 
 	p.site = p.load.observer.siteForClient(p.site)
@@ -134,11 +134,11 @@ func (p *historyPublisher) publish(t *topicLog) {
 		p.waitingSince = now
 	}
 
-	p.stream.lastNumber++
+	p.sequence.lastNumber++
 	e := &historyEvent{
 		topic:        t,
-		stream:       p.stream,
-		number:       p.stream.lastNumber,
+		sequence:     p.sequence,
+		number:       p.sequence.lastNumber,
 		payloadIndex: len(l.events),
 		firstSentAt:  now,
 		orderedAfter: now,
@@ -223,8 +223,8 @@ func (a *historyAttempt) send(c *jsonClient, withReceipt bool, done func(reply [
 func (a *historyAttempt) options(withReceipt bool) string {
 	e := a.event
 	options := `"acknowledge":true,"exclude_me":false`
-	if e.stream.usesOnce {
-		options += fmt.Sprintf(`,"x_once":[%q,%d]`, e.stream.name, e.number)
+	if e.sequence.usesOnce {
+		options += fmt.Sprintf(`,"x_once":[%q,%d]`, e.sequence.name, e.number)
 	}
 	if withReceipt && a.receipt.token != "" {
 		options += fmt.Sprintf(`,"x_after":%q`, a.receipt.token)

@@ -19,7 +19,7 @@ func (w *World) configureWorker(c *worker.WorkerConfig) {
 	c.Limits.InlineConversionBytes = largePaddingBytes / 2
 
 	if c.Node[len(c.Node)-1]%2 == 1 {
-		c.Judges = []*worker.InstalledHook{{Name: "copier", Hook: new(payloadCopyHook), Counts: new(worker.HookCounts)}}
+		c.Hooks = []*worker.InstalledHook{{Name: "copier", Hook: new(payloadCopyHook), Counts: new(worker.HookCounts)}}
 	}
 }
 
@@ -30,7 +30,7 @@ type payloadCopyHook struct {
 	payloadCopy  []byte
 }
 
-func (c *payloadCopyHook) Judge(m *hook.Message) hook.Verdict {
+func (c *payloadCopyHook) Evaluate(m *hook.Message) hook.Verdict {
 	c.messageCount++
 	if c.messageCount%3 != 0 {
 		return hook.Verdict{}

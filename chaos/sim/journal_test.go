@@ -18,7 +18,7 @@ func TestTwinAddressIsLossyUntilCorrected(t *testing.T) {
 
 	o := w.membership.beliefOf(a, b.name)
 	know := func(s *site) {
-		w.membership.setBelief(a, b.name, o, s, gossip.Life{Epoch: uint64(s.index)}, true)
+		w.membership.setBelief(a, b.name, o, s, gossip.Incarnation{Epoch: uint64(s.index)}, true)
 		w.faultJournal.recordMembershipBelief(s, a, true)
 	}
 	want := func(when string, want faultLevel) {

@@ -22,7 +22,7 @@ var lostEventMutants = []mutant{
 	},
 	{
 		"internal/cluster/roster.go",
-		"\tm.recordUnknownLosses(m.hiddenState.routedIncarnation)\n",
+		"\tp.recordUnknownLosses(p.hiddenState.routedIncarnation)\n",
 		"",
 		"lost-events: the events for a purged peer are not reported",
 	},
@@ -34,9 +34,9 @@ var lostEventMutants = []mutant{
 	},
 	{
 		"internal/cluster/lostevents.go",
-		"\tl := &m.lostEvents\n\tl.matchScratch =",
-		"\tm.cluster.workers.Broadcast(worker.Input{Kind: worker.InEventsLost, Loss: &wire.LossReport{}})\n" +
-			"\tl := &m.lostEvents\n\tl.matchScratch =",
+		"\tl := &p.lostEvents\n\tl.matchScratch =",
+		"\tp.cluster.workers.Broadcast(worker.Input{Kind: worker.InEventsLost, Loss: &wire.LossReport{}})\n" +
+			"\tl := &p.lostEvents\n\tl.matchScratch =",
 		"lost-events: subscribers are closed during the partition",
 	},
 	{

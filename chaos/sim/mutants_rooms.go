@@ -11,7 +11,7 @@ var roomMutants = []mutant{
 	{
 		"broker/eventstore/position_packed.go",
 		"if visited <= listedCount ||",
-		"if visited <= streamCount ||",
+		"if visited <= sequenceCount ||",
 		"rooms: a position lacks its packed streams",
 	},
 }

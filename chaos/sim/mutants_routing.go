@@ -281,8 +281,8 @@ var routingMutants = []mutant{
 	},
 	{
 		"internal/cluster/peer_hiding.go",
-		" && m.hasRemovableEntries(); i++",
-		" && m.hasRemovableEntries() && m.slot == 0; i++",
+		" && p.hasRemovableEntries(); i++",
+		" && p.hasRemovableEntries() && p.slot == 0; i++",
 		"the interest of nodes that are gone stays",
 	},
 	{
@@ -369,13 +369,13 @@ var routingMutants = []mutant{
 	// internal/cluster and internal/node
 	{
 		"internal/cluster/peer.go",
-		"\th.stillForwarding = m.link.State() != link.Left\n",
-		"\th.stillForwarding = m.link.State() == link.Left\n",
+		"\th.stillForwarding = p.link.State() != link.Left\n",
+		"\th.stillForwarding = p.link.State() == link.Left\n",
 		"events are lost in an outage that fits the window",
 	},
 	{
 		"internal/cluster/peer.go",
-		"\tm.link.Reached(link.Life(v.incarnation), v.version)\n",
+		"\tp.link.Reached(v.incarnation, v.version)\n",
 		"",
 		"visible versions are never reported",
 	},
@@ -551,7 +551,7 @@ var routingMutants = []mutant{
 	// Members of topics.
 	{
 		"internal/cluster/peer_hiding.go",
-		"\t\tm.cluster.presenceRooms.RemoteRemove(element, h.hiddenAt, m.cluster.Now())\n",
+		"\t\tp.cluster.presenceRooms.RemoteRemove(element, h.hiddenAt, p.cluster.Now())\n",
 		"",
 		"presence: the members on a hidden node stay listed",
 	},

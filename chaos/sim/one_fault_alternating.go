@@ -14,7 +14,7 @@ func (r *oneFaultRun) startAlternatingPublisher() {
 		application:      r.deliveryChecker.newApplication(),
 		leavesSilentNode: true,
 	}
-	c.onceStreamName = c.application.String()
+	c.onceSequenceName = c.application.String()
 	r.alternatingPublisher = c.application
 	c.connect()
 

@@ -101,10 +101,10 @@ func (s *site) hasLatePeer() bool {
 	}
 
 	c := s.process.simNode.Cluster()
-	for m := range c.Members {
+	for p := range c.Peers {
 		// A peer whose link is down never catches up, but gets no verdict either.
-		mayBecomeLate := m.Link().State() < link.Down && m.Link().Link().Punctuality(c.Now()) == link.Late
-		if m.Link().IsLate() || mayBecomeLate {
+		mayBecomeLate := p.Link().State() < link.Down && p.Link().Link().Punctuality(c.Now()) == link.Late
+		if p.Link().IsLate() || mayBecomeLate {
 			return true
 		}
 	}

@@ -179,7 +179,7 @@ func (sf *storageFeature) countLosses(p *process) {
 	}
 
 	switch h.diskEpoch {
-	case p.simNode.Life().Epoch:
+	case p.simNode.Incarnation().Epoch:
 		return
 	case 0:
 		h.installBlankDisk()

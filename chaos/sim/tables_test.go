@@ -16,13 +16,19 @@ func watchedWorld() (w *World, p *process, x gossip.PartStatus) {
 	p = &process{id: 1, site: w.sites[0]}
 	w.sites[0].process = p
 
-	incarnation := gossip.Life{Epoch: 5, Nonce: 7}
+	incarnation := gossip.Incarnation{Epoch: 5, Nonce: 7}
 	w.tablesChecker.setHistories[incarnationKey{"n01", incarnation}] = &setHistory{
 		rebuiltSet:    crdt.NewPart(incarnation),
 		hashByVersion: []crdt.Hash{{}, {1}, {2}},
 	}
 	return w, p,
-		gossip.PartStatus{Owner: "n01", Life: incarnation, Version: 2, Hash: crdt.Hash{2}, State: gossip.Reachable}
+		gossip.PartStatus{
+			Owner:       "n01",
+			Incarnation: incarnation,
+			Version:     2,
+			Hash:        crdt.Hash{2},
+			State:       gossip.Reachable,
+		}
 }
 
 // The tables checker reports each invalid transition of a replica.
@@ -41,7 +47,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			x.State = gossip.Gone
 			check()
 
-			x.State = gossip.Forgotten
+			x.State = gossip.Purged
 			x.Version = 0
 			x.Hash = crdt.Hash{}
 			check()
@@ -122,12 +128,12 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			check()
 		}},
 		{"an unknown incarnation", "unknown incarnation", func(w *World, x *gossip.PartStatus, check func()) {
-			x.Life.Nonce++
+			x.Incarnation.Nonce++
 			check()
 		}},
 		{"routed to after the tombstone", "routes to a tombstoned incarnation",
 			func(w *World, x *gossip.PartStatus, check func()) {
-				x.State = gossip.Buried
+				x.State = gossip.Tombstoned
 				x.Version = 0
 				x.Hash = crdt.Hash{}
 				check()
@@ -139,7 +145,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			}},
 		{"kept after the tombstone", "entries of a tombstoned incarnation",
 			func(w *World, x *gossip.PartStatus, check func()) {
-				x.State = gossip.Buried
+				x.State = gossip.Tombstoned
 				x.Entries = 2
 				check()
 			}},
@@ -216,7 +222,7 @@ func TestForgottenForAMoment(t *testing.T) {
 		t.Error("the set of a gone peer counts as dropped")
 	}
 
-	x.State = gossip.Forgotten
+	x.State = gossip.Purged
 	x.Version = 0
 	x.Hash = crdt.Hash{}
 	x.Entries = 0

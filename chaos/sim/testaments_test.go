@@ -47,7 +47,7 @@ func TestReachingADuplicateIsNotReachingTheNode(t *testing.T) {
 		s.start()
 	}
 
-	observer.recordPeerReached(duplicate.name, duplicate.process.simNode.Life())
+	observer.recordPeerReached(duplicate.name, duplicate.process.simNode.Incarnation())
 
 	for _, peer := range []*site{original, duplicate} {
 		reached := !observer.ranWithoutReachingPeer(peer, w.now, w.now, w.now+1)

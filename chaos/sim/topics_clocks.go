@@ -28,7 +28,7 @@ func (hs *historyScenario) compareClocks() {
 func (hs *historyScenario) recordClockReadings(h *historyHost) {
 	now := hs.world.now
 	for _, peer := range hs.hosts {
-		if _, isListed := h.process.simNode.Peer(peer.name); !isListed {
+		if _, isListed := h.process.simNode.PeerView(peer.name); !isListed {
 			h.clockKnownSince[peer.index] = 0
 		} else if h.clockKnownSince[peer.index] == 0 && hs.hasReadClock(h, peer, now) {
 			h.clockKnownSince[peer.index] = now

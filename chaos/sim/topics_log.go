@@ -47,9 +47,9 @@ type topicLog struct {
 	topicRedundancy
 }
 
-// eventStream is a sequence of publications whose order the history must preserve: an x_once
-// stream, or one session of a publisher without x_once.
-type eventStream struct {
+// eventSequence is a sequence of publications whose order the history must preserve: an x_once
+// sequence, or one session of a publisher without x_once.
+type eventSequence struct {
 	name       string
 	usesOnce   bool
 	lastNumber int
@@ -58,8 +58,8 @@ type eventStream struct {
 // historyEvent is one publication, with all its attempts.
 type historyEvent struct {
 	topic         *topicLog
-	stream        *eventStream
-	number        int // the position in the stream
+	sequence      *eventSequence
+	number        int // the position in the sequence
 	payloadIndex  int // identifies the event in payloads
 	paddingBytes  int
 	isOversized   bool    // the event exceeds the history's bytes
@@ -94,7 +94,7 @@ func (e *historyEvent) recordDelivery(s *site) {
 }
 
 func (e *historyEvent) String() string {
-	return fmt.Sprintf("event %d (%s/%d in %s)", e.payloadIndex, e.stream.name, e.number, e.topic.name)
+	return fmt.Sprintf("event %d (%s/%d in %s)", e.payloadIndex, e.sequence.name, e.number, e.topic.name)
 }
 
 func (e *historyEvent) minBytes() int { return e.paddingBytes + minEventOverheadBytes }
@@ -206,8 +206,8 @@ func (h *historyRead) contains(e *historyEvent) bool {
 }
 
 // eventOrder is the partial order in which a history must have its events. An event precedes
-// another if it is earlier in the same stream, or if it was acknowledged before the other was sent.
-// The order of concurrent events is open.
+// another if it is earlier in the same sequence, or if it was acknowledged before the other was
+// sent. The order of concurrent events is open.
 type eventOrder struct {
 	clockWasSkewed bool
 	missesHolder   bool
@@ -239,23 +239,23 @@ func (o eventOrder) recordedBy(e *historyEvent) int64 {
 type eventFrontier struct {
 	eventOrder
 	orderedAfter int64
-	lastNumbers  map[*eventStream]int
+	lastNumbers  map[*eventSequence]int
 }
 
 func (o eventOrder) frontierOf(events ...*historyEvent) eventFrontier {
-	f := eventFrontier{eventOrder: o, lastNumbers: map[*eventStream]int{}}
+	f := eventFrontier{eventOrder: o, lastNumbers: map[*eventSequence]int{}}
 	for _, e := range slices.Backward(events) {
 		if !f.follows(e) {
 			f.orderedAfter = max(f.orderedAfter, e.orderedAfter)
-			f.lastNumbers[e.stream] = max(f.lastNumbers[e.stream], e.number)
+			f.lastNumbers[e.sequence] = max(f.lastNumbers[e.sequence], e.number)
 		}
 	}
 	return f
 }
 
 // follows reports whether one of the set's events must be ordered after e. A late copy that is
-// recorded again is newer than the events of its stream that the history has dropped meanwhile.
+// recorded again is newer than the events of its sequence that the history has dropped meanwhile.
 func (f *eventFrontier) follows(e *historyEvent) bool {
 	hasLateCopy := e.wasAckedBefore(e.lastSentAt) && f.mayBeRecordedAgain(e)
-	return f.recordedBy(e)+orderTolerance < f.orderedAfter || (e.number < f.lastNumbers[e.stream] && !hasLateCopy)
+	return f.recordedBy(e)+orderTolerance < f.orderedAfter || (e.number < f.lastNumbers[e.sequence] && !hasLateCopy)
 }

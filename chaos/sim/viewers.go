@@ -174,7 +174,7 @@ func (s *viewerScene) sampleLinks() {
 	}
 
 	for _, c := range s.clients() {
-		if x, ok := p.simNode.Peer(c.conn.site.name); ok && x.Full {
+		if x, ok := p.simNode.PeerView(c.conn.site.name); ok && x.Full {
 			s.linkWasFullAt = s.workload.world.now
 		}
 	}

@@ -149,7 +149,7 @@ type hookAdapter struct {
 	verdict Verdict
 }
 
-func (a *hookAdapter) Judge(m *hook.Message) hook.Verdict {
+func (a *hookAdapter) Evaluate(m *hook.Message) hook.Verdict {
 	a.message = Message{Kind(m.Kind), m.Session, m.Realm, m.AuthID, m.Role, m.URI, m.Options, m.Payload, m.Now}
 	if p := a.runner.Run(); p != nil {
 		a.guard.report(partHook, p, "realm", m.Realm, "session", m.Session)

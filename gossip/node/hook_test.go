@@ -88,7 +88,7 @@ func TestHookAllocatesNothing(t *testing.T) {
 		Now:     2,
 	}
 
-	v := j.Judge(&m)
+	v := j.Evaluate(&m)
 	if !reflect.DeepEqual(v, hook.Verdict{Action: hook.Refuse, Error: "e", Text: "t", Payload: []byte("p")}) {
 		t.Errorf("the converted verdict is %+v, want %+v", v, hookVerdict)
 	}
@@ -98,7 +98,7 @@ func TestHookAllocatesNothing(t *testing.T) {
 		t.Errorf("the hook received %s, want %s", have, want)
 	}
 
-	if n := testing.AllocsPerRun(100, func() { j.Judge(&m) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { j.Evaluate(&m) }); n > 0 {
 		t.Errorf("running the hook made %v allocations, want none", n)
 	}
 }

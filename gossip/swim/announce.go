@@ -53,7 +53,7 @@ func (s *Swim) announceTags() {
 func (s *Swim) announceTableVersion() bool {
 	s.mu.Lock()
 	version := s.tableVersion
-	incarnation := s.localTags.Life
+	incarnation := s.localTags.Incarnation
 	// If there are no peers, skip the announcement: a node that joins later learns the version over
 	// its link.
 	pending := s.versionAnnouncementDue && s.aliveCount() > 0

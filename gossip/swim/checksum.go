@@ -19,16 +19,16 @@ const checksumMismatchThreshold = 3
 // memberChecksum returns an order-independent checksum of the names and incarnations of all live
 // members, including the local node. The caller must hold s.mu.
 func (s *Swim) memberChecksum() uint64 {
-	total := hashMember(s.cfg.Name, s.localTags.Life)
+	total := hashMember(s.cfg.Name, s.localTags.Incarnation)
 	for name, m := range s.members {
 		if m.isAlive {
-			total ^= hashMember(name, m.tags.Life)
+			total ^= hashMember(name, m.tags.Incarnation)
 		}
 	}
 	return total
 }
 
-func hashMember(name string, incarnation Life) uint64 {
+func hashMember(name string, incarnation Incarnation) uint64 {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], incarnation.Epoch)
 	binary.BigEndian.PutUint64(b[8:], incarnation.Nonce)

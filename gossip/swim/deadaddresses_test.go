@@ -31,7 +31,10 @@ func addDeadAddresses(n *Swim, deadAddrs []string) {
 		at := netip.MustParseAddrPort(g)
 		sm := serf.Member{
 			Name: "dead-" + at.Addr().String(), Addr: at.Addr().AsSlice(), Port: at.Port(),
-			Tags: tags{Tags: Tags{Life: Life{1, 1}}, initialIncarnation: Life{1, 1}}.encode(),
+			Tags: tags{
+				Tags:               Tags{Incarnation: Incarnation{Epoch: 1, Nonce: 1}},
+				initialIncarnation: Incarnation{Epoch: 1, Nonce: 1},
+			}.encode(),
 		}
 		n.handleMemberEvent(serf.EventMemberJoin, &sm)
 		n.handleMemberEvent(serf.EventMemberFailed, &sm)

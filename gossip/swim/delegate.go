@@ -23,7 +23,7 @@ const (
 
 func (p pingDelegate) AckPayload() []byte {
 	p.swim.mu.Lock()
-	incarnation := p.swim.localTags.Life
+	incarnation := p.swim.localTags.Incarnation
 	checksum := p.swim.memberChecksum()
 	p.swim.mu.Unlock()
 
@@ -38,7 +38,7 @@ func (p pingDelegate) AckPayload() []byte {
 	return appendProbeAck(make([]byte, 0, probeAckHeaderBytes+len(digest)), incarnation, checksum, digest)
 }
 
-func appendProbeAck(dst []byte, incarnation Life, checksum uint64, digest []byte) []byte {
+func appendProbeAck(dst []byte, incarnation Incarnation, checksum uint64, digest []byte) []byte {
 	dst = append(dst, probeAckFormatVersion)
 	dst = binary.BigEndian.AppendUint64(dst, incarnation.Epoch)
 	dst = binary.BigEndian.AppendUint64(dst, incarnation.Nonce)
@@ -46,12 +46,12 @@ func appendProbeAck(dst []byte, incarnation Life, checksum uint64, digest []byte
 	return append(dst, digest...)
 }
 
-func parseProbeAck(b []byte) (incarnation Life, checksum uint64, digest []byte, ok bool) {
+func parseProbeAck(b []byte) (incarnation Incarnation, checksum uint64, digest []byte, ok bool) {
 	if len(b) < probeAckHeaderBytes || len(b) > probeAckHeaderBytes+DigestMax || b[0] != probeAckFormatVersion {
-		return Life{}, 0, nil, false
+		return Incarnation{}, 0, nil, false
 	}
 
-	incarnation = Life{binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])}
+	incarnation = Incarnation{binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])}
 	checksum = binary.BigEndian.Uint64(b[17:])
 	return incarnation, checksum, b[probeAckHeaderBytes:], true
 }
@@ -65,7 +65,7 @@ func (p pingDelegate) NotifyPingComplete(other *memberlist.Node, rtt time.Durati
 
 	p.swim.onProbeResponse(other.Name, incarnation, checksum)
 	p.swim.mailbox.put(Event{
-		Kind: EvProbe, Name: other.Name, Life: incarnation, RTT: rtt,
+		Kind: EvProbe, Name: other.Name, Incarnation: incarnation, RTT: rtt,
 		Digest: bytes.Clone(digest), // payload points into memberlist's packet buffer
 	})
 }
@@ -74,7 +74,7 @@ func (p pingDelegate) NotifyPingComplete(other *memberlist.Node, rtt time.Durati
 // membership checksum with the local one. A process that restarts before its failure is detected
 // responds in place of its predecessor. If that process has no seeds, it knows no other node, so
 // the rejoin goroutine has to contact it.
-func (s *Swim) onProbeResponse(name string, incarnation Life, checksum uint64) {
+func (s *Swim) onProbeResponse(name string, incarnation Incarnation, checksum uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -86,7 +86,7 @@ func (s *Swim) onProbeResponse(name string, incarnation Life, checksum uint64) {
 
 	s.confirmOlderIncarnation(name, m, incarnation)
 	s.recordResponse(name)
-	m.incarnationMismatch = m.tags.Life != incarnation
+	m.incarnationMismatch = m.tags.Incarnation != incarnation
 	if m.incarnationMismatch {
 		signalChannel(s.rejoinSignal)
 	}
@@ -205,7 +205,7 @@ func (s *Swim) recordOwnNameConflict(t tags, addr netip.AddrPort) {
 	// A process that has not joined yet will exit, so this node need not raise its epoch because of
 	// it.
 	isUnjoinedNewcomer := atOtherAddr && s.localTags.hasJoined && !t.hasJoined
-	hasChanged := !known || r.tags.Life != t.Life || (t.hasJoined && !r.tags.hasJoined)
+	hasChanged := !known || r.tags.Incarnation != t.Incarnation || (t.hasJoined && !r.tags.hasJoined)
 	isNewInformation := !isUnjoinedNewcomer && hasChanged
 
 	// If the other process has joined, it may belong to another cluster. The report of its
@@ -248,5 +248,5 @@ func (s *Swim) evictResolvedConflict() bool {
 }
 
 func otherIncarnationEvent(t tags, addr netip.AddrPort) Event {
-	return Event{Kind: EvGhost, Life: t.Life, Addr: addr.String()}
+	return Event{Kind: EvGhost, Incarnation: t.Incarnation, Addr: addr.String()}
 }

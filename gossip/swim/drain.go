@@ -50,7 +50,7 @@ func (s *Swim) handleUserEvent(e serf.UserEvent) {
 
 	switch e.Name {
 	case tableVersionEventName:
-		s.mailbox.put(Event{Kind: EvHead, Name: name, Life: incarnation, Version: version})
+		s.mailbox.put(Event{Kind: EvHead, Name: name, Incarnation: incarnation, Version: version})
 	case departureEventName:
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -101,7 +101,7 @@ func (s *Swim) onMemberAlive(sm *serf.Member) {
 	delete(s.displacements, updated.addr)
 	delete(s.foreignClusterAddrs, updated.addr)
 
-	if t.Life.Less(m.tags.Life) {
+	if t.Incarnation.Less(m.tags.Incarnation) {
 		m.unconfirmedIncarnation = &updated
 		s.mu.Unlock()
 		return
@@ -109,10 +109,11 @@ func (s *Swim) onMemberAlive(sm *serf.Member) {
 
 	before := *m
 	*m = updated
-	if before.isAlive && before.tags.Life == t.Life && before.addr == m.addr {
+	if before.isAlive && before.tags.Incarnation == t.Incarnation && before.addr == m.addr {
 		m.introduction = before.introduction
 	}
-	if known := before.tags.Life != (Life{}); known && (!before.isAlive || before.tags.Life != t.Life) {
+	if known := before.tags.Incarnation != (Incarnation{}); known &&
+		(!before.isAlive || before.tags.Incarnation != t.Incarnation) {
 		m.recentlyReturned = true
 	}
 	updated = *m
@@ -122,7 +123,7 @@ func (s *Swim) onMemberAlive(sm *serf.Member) {
 	// Queue the events before releasing the lock. rejoinLoop reports EvJoined as soon as it sees a
 	// live member. If EvJoined came before these events, the node would start serving clients
 	// without knowing any member.
-	if before.isAlive && before.tags.Life != updated.tags.Life {
+	if before.isAlive && before.tags.Incarnation != updated.tags.Incarnation {
 		s.mailbox.put(before.toEvent(sm.Name, false, false))
 	}
 	if !before.isAlive || before.tags != updated.tags || before.addr != updated.addr {
@@ -151,8 +152,8 @@ func (s *Swim) allMembersReported() bool {
 // confirmOlderIncarnation handles a probe response from the given incarnation of the member m. If
 // that incarnation is m.unconfirmedIncarnation, which gossip reported although a newer one was
 // known, it now becomes m's current incarnation. The caller must hold s.mu.
-func (s *Swim) confirmOlderIncarnation(name string, m *member, incarnation Life) {
-	if m.unconfirmedIncarnation == nil || m.unconfirmedIncarnation.tags.Life != incarnation {
+func (s *Swim) confirmOlderIncarnation(name string, m *member, incarnation Incarnation) {
+	if m.unconfirmedIncarnation == nil || m.unconfirmedIncarnation.tags.Incarnation != incarnation {
 		return
 	}
 
@@ -192,7 +193,7 @@ func (s *Swim) confirmOverTCP(name string, addr netip.AddrPort) {
 	defer s.mu.Unlock()
 	for _, p := range list {
 		if m := s.members[name]; m != nil && p.name == name {
-			s.confirmOlderIncarnation(name, m, p.tags.Life)
+			s.confirmOlderIncarnation(name, m, p.tags.Incarnation)
 		}
 	}
 }
@@ -262,19 +263,19 @@ func (s *Swim) evictFailedMember() {
 
 func (m *member) toEvent(name string, alive, left bool) Event {
 	return Event{
-		Kind:      EvMember,
-		Name:      name,
-		Alive:     alive,
-		Left:      left,
-		Life:      m.tags.Life,
-		Proto:     m.tags.Proto,
-		Addr:      m.addr.String(),
-		LinkAddr:  linkAddr(m.tags.LinkAddr, m.addr.Addr().String()),
-		LinkUnix:  m.tags.LinkUnix,
-		Tables:    m.tags.Tables,
-		Directory: m.tags.Directory,
-		Traits:    m.tags.Traits,
-		Zone:      m.tags.Zone,
+		Kind:        EvMember,
+		Name:        name,
+		Alive:       alive,
+		Left:        left,
+		Incarnation: m.tags.Incarnation,
+		Proto:       m.tags.Proto,
+		Addr:        m.addr.String(),
+		LinkAddr:    linkAddr(m.tags.LinkAddr, m.addr.Addr().String()),
+		LinkUnix:    m.tags.LinkUnix,
+		Tables:      m.tags.Tables,
+		Directory:   m.tags.Directory,
+		Traits:      m.tags.Traits,
+		Zone:        m.tags.Zone,
 	}
 }
 

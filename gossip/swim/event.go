@@ -1,36 +1,35 @@
 package swim
 
-import "time"
+import (
+	"time"
 
-// Life identifies an incarnation of a node. It mirrors [kleeblatt/crdt.Life].
-type Life struct{ Epoch, Nonce uint64 }
+	"kleeblatt/crdt"
+)
 
-// Less reports whether l is an older incarnation than o.
-func (l Life) Less(o Life) bool {
-	return l.Epoch < o.Epoch || (l.Epoch == o.Epoch && l.Nonce < o.Nonce)
-}
+// Incarnation identifies an incarnation of a node.
+type Incarnation = crdt.Incarnation
 
 // EventKind is the type of an [Event]. The comment on each constant lists the fields that it sets.
 type EventKind uint8
 
 const (
-	// EvMember (Name, Addr, Life, Alive, Left and the tag fields) reports whether SWIM considers
-	// this incarnation alive. A suspect member counts as alive. When a node restarts, the end of
-	// the old incarnation is reported first.
+	// EvMember (Name, Addr, Incarnation, Alive, Left and the tag fields) reports whether SWIM
+	// considers this incarnation alive. A suspect member counts as alive. When a node restarts, the
+	// end of the old incarnation is reported first.
 	EvMember EventKind = iota + 1
-	// EvProbe (Name, Life, Digest, RTT) reports that this incarnation responded to a probe. It may
-	// precede the incarnation's EvMember.
+	// EvProbe (Name, Incarnation, Digest, RTT) reports that this incarnation responded to a probe.
+	// It may precede the incarnation's EvMember.
 	EvProbe
-	// EvHead (Name, Life, Version) reports the version that a member's table has reached. It may be
-	// delayed, duplicated or lost.
+	// EvHead (Name, Incarnation, Version) reports the version that a member's table has reached. It
+	// may be delayed, duplicated or lost.
 	EvHead
-	// EvGhost (Life, Addr) reports that the cluster remembers another incarnation with the local
-	// node's name, so the local node needs a higher epoch. It is not reported if the local node has
-	// joined and the other process has not, because that process will exit.
+	// EvGhost (Incarnation, Addr) reports that the cluster remembers another incarnation with the
+	// local node's name, so the local node needs a higher epoch. It is not reported if the local
+	// node has joined and the other process has not, because that process will exit.
 	EvGhost
-	// EvConflict (Addr, Life, Yield, Text) reports, once, that another running process has the
-	// local node's name. If Yield is set, the other process has precedence and this one must exit.
-	// Text gives the remedy.
+	// EvConflict (Addr, Incarnation, Yield, Text) reports, once, that another running process has
+	// the local node's name. If Yield is set, the other process has precedence and this one must
+	// exit. Text gives the remedy.
 	EvConflict
 	// EvRefused (Addr, Text) reports that either side rejected a join, because the cluster keys
 	// differ or the other node belongs to a different cluster with the same node names. Text gives
@@ -66,13 +65,13 @@ type Event struct {
 	LinkUnix string // the Unix socket on which the member accepts links; see [Tags.LinkUnix]
 	Tables   string // how the member replicates its tables; see [Tags.Tables]
 
-	Directory string        // how the member shares its session directory; see [Tags.Directory]
-	Traits    string        // the member's additional properties; see [Tags.Traits]
-	Zone      string        // the member's zone; see [Tags.Zone]
-	Text      string        // advice for the operator on how to fix the problem
-	Life      Life          // the incarnation that the event is about
-	Version   uint64        // in an EvHead, the version that the member's table has reached
-	RTT       time.Duration // in an EvProbe, the round-trip time of the probe
-	Digest    []byte        // in an EvProbe, the table digest from the member's response
-	Lookup    *SeedLookup   // in an EvSeeds, the result of the lookup
+	Directory   string        // how the member shares its session directory; see [Tags.Directory]
+	Traits      string        // the member's additional properties; see [Tags.Traits]
+	Zone        string        // the member's zone; see [Tags.Zone]
+	Text        string        // advice for the operator on how to fix the problem
+	Incarnation Incarnation   // the incarnation that the event is about
+	Version     uint64        // in an EvHead, the version that the member's table has reached
+	RTT         time.Duration // in an EvProbe, the round-trip time of the probe
+	Digest      []byte        // in an EvProbe, the table digest from the member's response
+	Lookup      *SeedLookup   // in an EvSeeds, the result of the lookup
 }

@@ -17,7 +17,10 @@ func TestMemberEventIsQueuedBeforeMemberIsVisible(t *testing.T) {
 		cfg: Config{Name: "a"}, mailbox: newMailbox(), members: map[string]*member{},
 		rejoinSignal: make(chan struct{}, 1), saveAddrsSignal: make(chan struct{}, 1),
 	}
-	b := tags{Tags: Tags{Life: Life{1, 1}, Proto: 1}, initialIncarnation: Life{1, 1}}
+	b := tags{
+		Tags:               Tags{Incarnation: Incarnation{Epoch: 1, Nonce: 1}, Proto: 1},
+		initialIncarnation: Incarnation{Epoch: 1, Nonce: 1},
+	}
 
 	n.mailbox.mu.Lock() // blocks the queueing of events
 	ended := make(chan struct{})

@@ -11,7 +11,7 @@ import (
 func Example() {
 	first, err := swim.New(swim.Config{
 		Name: "first", BindAddr: "127.0.0.1:0", Key: swim.DeriveKey([]byte("our secret")),
-		Tags:    swim.Tags{Life: swim.Life{Epoch: 1, Nonce: 11}, LinkAddr: ":7947", Proto: 1},
+		Tags:    swim.Tags{Incarnation: swim.Incarnation{Epoch: 1, Nonce: 11}, LinkAddr: ":7947", Proto: 1},
 		OnEvent: func(swim.Event) {},
 	})
 	if err != nil {
@@ -24,7 +24,7 @@ func Example() {
 	second, err := swim.New(swim.Config{
 		Name: "second", BindAddr: "127.0.0.1:0", Key: swim.DeriveKey([]byte("our secret")),
 		Seeds: []string{first.Addr()},
-		Tags:  swim.Tags{Life: swim.Life{Epoch: 1, Nonce: 22}, LinkAddr: ":7957", Proto: 1},
+		Tags:  swim.Tags{Incarnation: swim.Incarnation{Epoch: 1, Nonce: 22}, LinkAddr: ":7957", Proto: 1},
 		OnEvent: func(e swim.Event) {
 			if e.Kind == swim.EvMember && e.Alive {
 				met <- fmt.Sprint("met ", e.Name, ", whose links are at ", e.LinkAddr)

@@ -36,7 +36,7 @@ type ledger struct {
 }
 
 type entry struct {
-	incarnation Life
+	incarnation Incarnation
 	addr        string
 	alive, left bool
 }
@@ -66,14 +66,14 @@ func (l *ledger) member(e Event) {
 
 	odd := func(what string) {
 		l.wrong = append(l.wrong, fmt.Sprintf("%s: %s: reported %v for incarnation %v, after %v for %v",
-			e.Name, what, e.Alive, e.Life, m.alive, m.incarnation))
+			e.Name, what, e.Alive, e.Incarnation, m.alive, m.incarnation))
 	}
 	switch {
-	case e.Alive && m.alive && e.Life != m.incarnation:
+	case e.Alive && m.alive && e.Incarnation != m.incarnation:
 		odd("two lives at once")
-	case e.Alive && e.Life.Less(m.incarnation):
+	case e.Alive && e.Incarnation.Less(m.incarnation):
 		odd("an older life after a newer")
-	case !e.Alive && m.incarnation != e.Life:
+	case !e.Alive && m.incarnation != e.Incarnation:
 		odd("the death of a life that did not live")
 	case !e.Alive && !m.alive && (!e.Left || m.left):
 		odd("a second death")
@@ -82,10 +82,10 @@ func (l *ledger) member(e Event) {
 	if !e.Alive && m.alive {
 		l.deaths = append(l.deaths, e.Name)
 	}
-	*m = entry{incarnation: e.Life, addr: e.Addr, alive: e.Alive, left: e.Left}
+	*m = entry{incarnation: e.Incarnation, addr: e.Addr, alive: e.Alive, left: e.Left}
 }
 
-func (l *ledger) sees(name string, incarnation Life, addr string) bool {
+func (l *ledger) sees(name string, incarnation Incarnation, addr string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.entries[name]
@@ -126,7 +126,7 @@ type fleetNode struct {
 	*Swim
 	*ledger
 	name, addr string
-	begun      Life
+	begun      Incarnation
 	down       bool
 }
 
@@ -187,11 +187,11 @@ func (f *fleet) name(s *fleetNode) {
 func (f *fleet) boot(s *fleetNode) {
 	f.t.Helper()
 	s.ledger = &ledger{entries: map[string]*entry{}, count: map[EventKind]int{}}
-	s.begun = Life{Epoch: max(uint64(time.Now().UnixMilli()), s.begun.Epoch+1), Nonce: 7}
+	s.begun = Incarnation{Epoch: max(uint64(time.Now().UnixMilli()), s.begun.Epoch+1), Nonce: 7}
 
 	n, err := New(Config{
 		Name: s.name, BindAddr: s.addr, Seeds: f.seeds, Key: f.key,
-		Tags:    Tags{Life: s.begun, LinkAddr: ":7947", Proto: 1},
+		Tags:    Tags{Incarnation: s.begun, LinkAddr: ":7947", Proto: 1},
 		Digest:  func() []byte { return make([]byte, 32) },
 		OnEvent: s.hear, transport: f.net.listen(s.addr), dnsResolver: f.dns, intervalScale: f.calm,
 	})

@@ -93,7 +93,7 @@ func TestAddressOfALostMember(t *testing.T) {
 			f.forgetEverywhere()
 			go func() {
 				pass(time.Second)
-				f.a.SetTags(Tags{Life: f.a.incarnation(), LinkAddr: "0.0.0.0:1", Proto: 1})
+				f.a.SetTags(Tags{Incarnation: f.a.incarnation(), LinkAddr: "0.0.0.0:1", Proto: 1})
 			}()
 		}, false},
 		"forget while b is absent": {func(f *forgetting) {

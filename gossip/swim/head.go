@@ -15,7 +15,7 @@ var errMalformedAnnouncement = errors.New("malformed table version announcement"
 
 // appendVersionAnnouncement encodes the announcement that owner's table has reached version: a
 // format byte, followed by the length-prefixed name and unsigned varints.
-func appendVersionAnnouncement(dst []byte, owner string, incarnation Life, version uint64) []byte {
+func appendVersionAnnouncement(dst []byte, owner string, incarnation Incarnation, version uint64) []byte {
 	dst = append(dst, announcementFormatVersion)
 	dst = binary.AppendUvarint(dst, uint64(len(owner)))
 	dst = append(dst, owner...)
@@ -24,33 +24,33 @@ func appendVersionAnnouncement(dst []byte, owner string, incarnation Life, versi
 	return binary.AppendUvarint(dst, version)
 }
 
-func parseVersionAnnouncement(b []byte) (owner string, incarnation Life, version uint64, err error) {
+func parseVersionAnnouncement(b []byte) (owner string, incarnation Incarnation, version uint64, err error) {
 	if len(b) == 0 || b[0] != announcementFormatVersion {
-		return "", Life{}, 0, errMalformedAnnouncement
+		return "", Incarnation{}, 0, errMalformedAnnouncement
 	}
 
 	n, b, ok := readUvarint(b[1:])
 	if !ok || n > NameMax || n > uint64(len(b)) {
-		return "", Life{}, 0, errMalformedAnnouncement
+		return "", Incarnation{}, 0, errMalformedAnnouncement
 	}
 
 	owner = string(b[:n])
 	b = b[n:]
 	if !ValidName(owner) {
-		return "", Life{}, 0, errMalformedAnnouncement
+		return "", Incarnation{}, 0, errMalformedAnnouncement
 	}
 
 	incarnation.Epoch, b, ok = readUvarint(b)
 	if !ok {
-		return "", Life{}, 0, errMalformedAnnouncement
+		return "", Incarnation{}, 0, errMalformedAnnouncement
 	}
 	incarnation.Nonce, b, ok = readUvarint(b)
 	if !ok {
-		return "", Life{}, 0, errMalformedAnnouncement
+		return "", Incarnation{}, 0, errMalformedAnnouncement
 	}
 	version, b, ok = readUvarint(b)
 	if !ok || len(b) != 0 {
-		return "", Life{}, 0, errMalformedAnnouncement
+		return "", Incarnation{}, 0, errMalformedAnnouncement
 	}
 	return owner, incarnation, version, nil
 }

@@ -325,7 +325,7 @@ func (oc *operatedCluster) settle() {
 		}
 		for _, b := range oc.groupOf(a) {
 			a.met = append(a.met, b.node)
-			hasLeft := func(e Event) bool { return e.Left && e.Life == b.node.incarnation() }
+			hasLeft := func(e Event) bool { return e.Left && e.Incarnation == b.node.incarnation() }
 			if slices.ContainsFunc(a.node.events(EvMember), hasLeft) {
 				oc.t.Errorf("left: %s was told that %s has shut down gracefully, but it runs", a.name, b.name)
 			}

@@ -19,8 +19,8 @@ func TestGossipAboutOlderIncarnation(t *testing.T) {
 		a.forget()
 
 		older := b.localTags
-		older.Life.Epoch -= 1000
-		older.initialIncarnation = older.Life
+		older.Incarnation.Epoch -= 1000
+		older.initialIncarnation = older.Incarnation
 		a.handleMemberEvent(serf.EventMemberUpdate, &serf.Member{
 			Name: "b",
 			Addr: b.advertisedAddr.Addr().AsSlice(),
@@ -33,7 +33,7 @@ func TestGossipAboutOlderIncarnation(t *testing.T) {
 			t.Errorf("gossip about an older incarnation caused the events %+v, want none", es)
 		}
 
-		b.SetTags(Tags{Life: older.Life, LinkAddr: "10.9.9.9:1"})
+		b.SetTags(Tags{Incarnation: older.Incarnation, LinkAddr: "10.9.9.9:1"})
 		allSee(t, 5*time.Second, a, b)
 	})
 }
@@ -48,7 +48,7 @@ func TestOlderIncarnationIsAcceptedWithoutUDP(t *testing.T) {
 		b.Shutdown()
 		pass(time.Minute)
 
-		older := start(t, m, "b", addrC, []string{addrA}, func(c *Config) { c.Tags.Life.Epoch = 1 })
+		older := start(t, m, "b", addrC, []string{addrA}, func(c *Config) { c.Tags.Incarnation.Epoch = 1 })
 
 		allSee(t, 10*time.Second, a, older)
 	})

@@ -37,7 +37,8 @@ func (m *mailbox) put(e Event) {
 		m.probeIndexByMember[e.Name] = len(m.queue)
 	case EvHead:
 		if i, ok := m.versionIndexByOwner[e.Name]; ok {
-			if old := &m.queue[i]; old.Life.Less(e.Life) || (old.Life == e.Life && old.Version < e.Version) {
+			if old := &m.queue[i]; old.Incarnation.Less(e.Incarnation) ||
+				(old.Incarnation == e.Incarnation && old.Version < e.Version) {
 				*old = e
 			}
 			return

@@ -5,7 +5,7 @@ import "testing"
 // TestProbeAndHeadFormatsAreStable pins the bytes that version 0.1 reads. Probe acks and heads
 // reach members of every version, so their format cannot be negotiated.
 func TestProbeAndHeadFormatsAreStable(t *testing.T) {
-	incarnation := Life{Epoch: 1, Nonce: 2}
+	incarnation := Incarnation{Epoch: 1, Nonce: 2}
 
 	const wantAck = "\x02\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x02" +
 		"\x00\x00\x00\x00\x00\x00\x00\x03digest"

@@ -25,7 +25,7 @@ func (d *deployment) start(name, addr string) *probe {
 	pass(time.Millisecond) // gives each process its own epoch
 	return start(d.t, d.net, name, addr, []string{trioAddr(d.subnet, 1)}, func(c *Config) {
 		c.Key = deploymentKey
-		c.Tags.Life.Nonce = uint64(d.subnet)
+		c.Tags.Incarnation.Nonce = uint64(d.subnet)
 		c.AloneAfter = d.aloneAfter
 	})
 }
@@ -59,7 +59,7 @@ func (d *deployment) checkIsolated() {
 	d.t.Helper()
 	for _, p := range d.nodes {
 		for _, e := range p.events(EvMember) {
-			if e.Life.Nonce != uint64(d.subnet) {
+			if e.Incarnation.Nonce != uint64(d.subnet) {
 				d.t.Fatalf("%s of cluster %d got the foreign member %s at %s", p.name, d.subnet, e.Name, e.Addr)
 			}
 		}
@@ -356,7 +356,7 @@ func TestSavedAddressDoesNotLeadToAnotherCluster(t *testing.T) {
 				return start(t, m, name, addrB, seeds, func(c *Config) {
 					saved.in(c)
 					c.Key = deploymentKey
-					c.Tags.Life.Nonce = uint64(production.subnet)
+					c.Tags.Incarnation.Nonce = uint64(production.subnet)
 				})
 			}
 

@@ -28,7 +28,11 @@ func start(t *testing.T, m *memNet, name, addr string, seeds []string, change fu
 	p := &probe{t: t, name: name, addr: addr}
 	cfg := Config{
 		Name: name, BindAddr: addr, Seeds: seeds, transport: m.listen(addr),
-		Tags:    Tags{Life: Life{Epoch: uint64(time.Now().UnixMilli()), Nonce: 7}, LinkAddr: "0.0.0.0:7947", Proto: 1},
+		Tags: Tags{
+			Incarnation: Incarnation{Epoch: uint64(time.Now().UnixMilli()), Nonce: 7},
+			LinkAddr:    "0.0.0.0:7947",
+			Proto:       1,
+		},
 		OnEvent: p.record,
 	}
 	if change != nil {
@@ -73,20 +77,20 @@ func (p *probe) forget() {
 }
 
 // sees reports whether the latest event for name shows the given incarnation as alive.
-func (p *probe) sees(name string, incarnation Life) bool {
+func (p *probe) sees(name string, incarnation Incarnation) bool {
 	es := p.events(EvMember)
 	for i := len(es) - 1; i >= 0; i-- {
 		if es[i].Name == name {
-			return es[i].Alive && es[i].Life == incarnation
+			return es[i].Alive && es[i].Incarnation == incarnation
 		}
 	}
 	return false
 }
 
-func (p *probe) incarnation() Life {
+func (p *probe) incarnation() Incarnation {
 	p.Swim.mu.Lock()
 	defer p.Swim.mu.Unlock()
-	return p.localTags.Life
+	return p.localTags.Incarnation
 }
 
 func (p *probe) joined() bool {
@@ -209,8 +213,8 @@ func TestSeedRestart(t *testing.T) {
 		}
 
 		es := b.events(EvMember)
-		died := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Life == old && !e.Alive })
-		born := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Life != old && e.Alive })
+		died := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Incarnation == old && !e.Alive })
+		born := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Incarnation != old && e.Alive })
 		if died < 0 {
 			t.Error("the old incarnation's death was not reported")
 		}
@@ -239,7 +243,7 @@ func TestGhostIsReportedBeforeJoined(t *testing.T) {
 
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		ghost := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvGhost && e.Life == old })
+		ghost := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvGhost && e.Incarnation == old })
 		joined := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvJoined })
 		if ghost < 0 {
 			t.Error("the restarted node got no EvGhost for its earlier incarnation")
@@ -464,7 +468,9 @@ func TestNameConflict(t *testing.T) {
 				a.forget()
 				c.forget()
 
-				b2 := start(t, m, "b", addrD, []string{addrA}, func(cfg *Config) { cfg.Tags.Life = Life{epoch, 1} })
+				b2 := start(t, m, "b", addrD, []string{addrA}, func(cfg *Config) {
+					cfg.Tags.Incarnation = Incarnation{Epoch: epoch, Nonce: 1}
+				})
 				eventually(t, 5*time.Second, "the newcomer has to yield", func() bool {
 					es := b2.events(EvConflict)
 					return len(es) == 1 && es[0].Yield && es[0].Addr == addrB && es[0].Text != ""
@@ -501,11 +507,11 @@ func TestNameConflict(t *testing.T) {
 }
 
 // sees0 is like sees, but reads the node's member table instead of its events.
-func (p *probe) sees0(name string, incarnation Life) bool {
+func (p *probe) sees0(name string, incarnation Incarnation) bool {
 	p.Swim.mu.Lock()
 	defer p.Swim.mu.Unlock()
 	m := p.members[name]
-	return m != nil && m.isAlive && m.tags.Life == incarnation
+	return m != nil && m.isAlive && m.tags.Incarnation == incarnation
 }
 
 // A crashed node that restarts at another address causes no name conflict. It regains its name once
@@ -567,8 +573,8 @@ func TestSetTags(t *testing.T) {
 		a.forget()
 
 		old := b.incarnation()
-		restarted := Life{b.incarnation().Epoch + 1000, 99}
-		b.SetTags(Tags{Life: restarted, LinkAddr: "10.9.9.9:1", Proto: 2})
+		restarted := Incarnation{Epoch: b.incarnation().Epoch + 1000, Nonce: 99}
+		b.SetTags(Tags{Incarnation: restarted, LinkAddr: "10.9.9.9:1", Proto: 2})
 		allSee(t, 2*time.Second, a, b)
 
 		es := a.events(EvMember)
@@ -578,8 +584,8 @@ func TestSetTags(t *testing.T) {
 		if es[0].Alive {
 			t.Errorf("the first event is %+v, want a death", es[0])
 		}
-		if es[0].Life != old {
-			t.Errorf("the first event has the incarnation %v, want the old %v", es[0].Life, old)
+		if es[0].Incarnation != old {
+			t.Errorf("the first event has the incarnation %v, want the old %v", es[0].Incarnation, old)
 		}
 		if es[1].LinkAddr != "10.9.9.9:1" {
 			t.Errorf("the new incarnation has the link address %v, want 10.9.9.9:1", es[1].LinkAddr)
@@ -617,8 +623,8 @@ func TestDigest(t *testing.T) {
 		if len(got.Digest) != DigestMax {
 			t.Errorf("the probe event has a digest of %v bytes, want %v", len(got.Digest), DigestMax)
 		}
-		if got.Life != a.incarnation() {
-			t.Errorf("the probe event has the incarnation %v, want %v", got.Life, a.incarnation())
+		if got.Incarnation != a.incarnation() {
+			t.Errorf("the probe event has the incarnation %v, want %v", got.Incarnation, a.incarnation())
 		}
 		if got.RTT != 2*memDelay {
 			t.Errorf("the probe event has a round trip of %v, want %v", got.RTT, 2*memDelay)
@@ -660,8 +666,9 @@ func TestHeads(t *testing.T) {
 			if es[0].Name != "a" {
 				t.Errorf("%v received a head of %q, want one of a", p.name, es[0].Name)
 			}
-			if es[0].Life != a.incarnation() {
-				t.Errorf("%v received a head of the incarnation %v, want %v", p.name, es[0].Life, a.incarnation())
+			if es[0].Incarnation != a.incarnation() {
+				t.Errorf("%v received a head of the incarnation %v, want %v",
+					p.name, es[0].Incarnation, a.incarnation())
 			}
 		}
 

@@ -55,9 +55,9 @@ func TestTwinThatHasRunAloneIsReportedWhileBothRun(t *testing.T) {
 // reactLikeANode raises the epoch or exits, as the owner of a Swim has to.
 func (p *probe) reactLikeANode(e Event) {
 	switch {
-	case e.Kind == EvGhost && p.incarnation().Less(e.Life):
+	case e.Kind == EvGhost && p.incarnation().Less(e.Incarnation):
 		raised := p.cfg.Tags
-		raised.Life.Epoch = e.Life.Epoch + 1
+		raised.Incarnation.Epoch = e.Incarnation.Epoch + 1
 		p.SetTags(raised)
 	case e.Kind == EvConflict && e.Yield:
 		go p.Shutdown()

@@ -43,7 +43,7 @@ func TestLoopback(t *testing.T) {
 	node := func(name string, seeds ...string) *Swim {
 		n, err := New(Config{
 			Name: name, BindAddr: "127.0.0.1:0", Seeds: seeds, Key: DeriveKey([]byte("secret")),
-			Tags: Tags{Life: Life{1, uint64(name[0])}, LinkAddr: ":7947", Proto: 1},
+			Tags: Tags{Incarnation: Incarnation{Epoch: 1, Nonce: uint64(name[0])}, LinkAddr: ":7947", Proto: 1},
 			OnEvent: func(e Event) {
 				if e.Kind == EvMember && e.Alive {
 					reported <- name + " sees " + e.Name
@@ -84,12 +84,17 @@ func TestLoopback(t *testing.T) {
 }
 
 func TestNewRefuses(t *testing.T) {
-	good := Config{Name: "a", BindAddr: "127.0.0.1:0", Tags: Tags{Life: Life{1, 1}}, OnEvent: func(Event) {}}
+	good := Config{
+		Name:     "a",
+		BindAddr: "127.0.0.1:0",
+		Tags:     Tags{Incarnation: Incarnation{Epoch: 1, Nonce: 1}},
+		OnEvent:  func(Event) {},
+	}
 	for what, change := range map[string]func(*Config){
 		"name":         func(c *Config) { c.Name = "a b" },
 		"long name":    func(c *Config) { c.Name = strings.Repeat("a", NameMax+1) },
 		"key":          func(c *Config) { c.Key = make([]byte, 20) },
-		"life":         func(c *Config) { c.Tags.Life = Life{} },
+		"life":         func(c *Config) { c.Tags.Incarnation = Incarnation{} },
 		"no receiver":  func(c *Config) { c.OnEvent = nil },
 		"seed":         func(c *Config) { c.Seeds = []string{"host"} },
 		"bind address": func(c *Config) { c.BindAddr = "nowhere" },
@@ -265,7 +270,8 @@ func TestOwnSeeds(t *testing.T) {
 	} {
 		joined := make(chan struct{}, 8)
 		n, err := New(Config{
-			Name: "a", BindAddr: fmt.Sprintf("127.0.0.1:%d", port), Seeds: []string{seed}, Tags: Tags{Life: Life{1, 1}},
+			Name: "a", BindAddr: fmt.Sprintf("127.0.0.1:%d", port), Seeds: []string{seed},
+			Tags:        Tags{Incarnation: Incarnation{Epoch: 1, Nonce: 1}},
 			dnsResolver: &fakeDNS{hosts: map[string][]netip.Addr{"both.example": both}},
 			OnEvent: func(e Event) {
 				if e.Kind == EvJoined && !e.Alone {
@@ -296,8 +302,8 @@ func TestOwnSeeds(t *testing.T) {
 }
 
 func TestMustYield(t *testing.T) {
-	old := tags{initialIncarnation: Life{1, 5}}
-	young := tags{initialIncarnation: Life{2, 1}}
+	old := tags{initialIncarnation: Incarnation{Epoch: 1, Nonce: 5}}
+	young := tags{initialIncarnation: Incarnation{Epoch: 2, Nonce: 1}}
 	oldJoined := old
 	youngJoined := young
 	oldJoined.hasJoined = true
@@ -319,16 +325,16 @@ func TestMailboxCoalesces(t *testing.T) {
 	m := newMailbox()
 	for i := range uint64(100) {
 		m.put(Event{Kind: EvProbe, Name: "a", RTT: time.Duration(i)})
-		m.put(Event{Kind: EvHead, Name: "a", Life: Life{1, 1}, Version: (i * 37) % 100})
-		m.put(Event{Kind: EvHead, Name: "b", Life: Life{100 - i, 1}, Version: i})
+		m.put(Event{Kind: EvHead, Name: "a", Incarnation: Incarnation{Epoch: 1, Nonce: 1}, Version: (i * 37) % 100})
+		m.put(Event{Kind: EvHead, Name: "b", Incarnation: Incarnation{Epoch: 100 - i, Nonce: 1}, Version: i})
 	}
 	m.put(Event{Kind: EvMember, Name: "a", Alive: true})
 	m.put(Event{Kind: EvMember, Name: "a"})
 
 	want := []Event{
 		{Kind: EvProbe, Name: "a", RTT: 99},
-		{Kind: EvHead, Name: "a", Life: Life{1, 1}, Version: 99},
-		{Kind: EvHead, Name: "b", Life: Life{100, 1}},
+		{Kind: EvHead, Name: "a", Incarnation: Incarnation{Epoch: 1, Nonce: 1}, Version: 99},
+		{Kind: EvHead, Name: "b", Incarnation: Incarnation{Epoch: 100, Nonce: 1}},
 		{Kind: EvMember, Name: "a", Alive: true}, {Kind: EvMember, Name: "a"},
 	}
 	got := m.takeQueuedEvents(nil)
@@ -407,12 +413,12 @@ func TestDeriveKeyIsStable(t *testing.T) {
 func TestTagsFit(t *testing.T) {
 	big := tags{
 		Tags: Tags{
-			Life:     Life{1<<64 - 1, 1<<64 - 1},
-			LinkAddr: strings.Repeat("a", maxLinkAddrBytes),
-			Proto:    255,
-			Traits:   strings.Repeat("t", maxTraitsBytes),
+			Incarnation: Incarnation{Epoch: 1<<64 - 1, Nonce: 1<<64 - 1},
+			LinkAddr:    strings.Repeat("a", maxLinkAddrBytes),
+			Proto:       255,
+			Traits:      strings.Repeat("t", maxTraitsBytes),
 		},
-		initialIncarnation: Life{1<<64 - 1, 1},
+		initialIncarnation: Incarnation{Epoch: 1<<64 - 1, Nonce: 1},
 		hasJoined:          true,
 	}
 
@@ -447,7 +453,7 @@ func TestLinkAddr(t *testing.T) {
 }
 
 func FuzzHead(f *testing.F) {
-	f.Add(appendVersionAnnouncement(nil, "node-1", Life{1 << 60, 77}, 12))
+	f.Add(appendVersionAnnouncement(nil, "node-1", Incarnation{Epoch: 1 << 60, Nonce: 77}, 12))
 	f.Add([]byte{1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1})
 	f.Add([]byte{})
 
@@ -502,7 +508,7 @@ func FuzzTags(f *testing.F) {
 }
 
 func FuzzAck(f *testing.F) {
-	f.Add(appendProbeAck(nil, Life{1, 2}, 3, []byte("digest")))
+	f.Add(appendProbeAck(nil, Incarnation{Epoch: 1, Nonce: 2}, 3, []byte("digest")))
 	f.Add([]byte{1})
 
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -540,8 +546,9 @@ func TestZoneTag(t *testing.T) {
 		{longest, strings.Repeat("a", maxLinkAddrBytes), "shorten"},
 	} {
 		config := Config{Name: "n1", OnEvent: func(Event) {}, Tags: Tags{
-			Life: Life{1, 1}, Zone: c.zone, LinkAddr: c.linkAddr, LinkUnix: strings.Repeat("u", maxLinkUnixSocketBytes),
-			Traits: strings.Repeat("t", maxTraitsBytes),
+			Incarnation: Incarnation{Epoch: 1, Nonce: 1}, Zone: c.zone, LinkAddr: c.linkAddr,
+			LinkUnix: strings.Repeat("u", maxLinkUnixSocketBytes),
+			Traits:   strings.Repeat("t", maxTraitsBytes),
 		}}
 
 		err := config.validate()

@@ -299,7 +299,7 @@ func (r *Realm) startCallout(
 	finish func(u *User, onFailure *Refusal) Outcome,
 ) Outcome {
 	authenticator := r.authenticators[canonicalMethod(method)]
-	return Outcome{Inquiry: &Callout{
+	return Outcome{Callout: &Callout{
 		Authenticator: authenticator,
 		Method:        canonicalMethod(method),
 		Attempt:       a,

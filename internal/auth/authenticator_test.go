@@ -27,9 +27,9 @@ func try(t *testing.T, r *Realm, a *Attempt, respond func(q *Callout) Outcome) (
 	o := r.Begin(a, seededRand())
 	for range 4 {
 		switch {
-		case o.Inquiry != nil:
-			steps += "asked about by " + o.Inquiry.Method + ", "
-			o = respond(o.Inquiry)
+		case o.Callout != nil:
+			steps += "asked about by " + o.Callout.Method + ", "
+			o = respond(o.Callout)
 		case o.Exchange != nil:
 			steps += "challenged, "
 			o = o.Exchange.Answer("wrong", &Extra{})
@@ -77,18 +77,18 @@ func TestConfiguredUsersOverrideAuthenticator(t *testing.T) {
 			return q.Answered(&UserInfo{Role: "operator", Secret: "other"})
 		},
 	} {
-		x := challenged(t, respond(r.Begin(attempt("joe", MethodCRA), seededRand()).Inquiry), MethodCRA)
+		x := challenged(t, respond(r.Begin(attempt("joe", MethodCRA), seededRand()).Callout), MethodCRA)
 		admitted(t, x.Answer(sign("secret2", x.Challenge.Challenge), &Extra{}), "joe", "backend", MethodCRA)
 		x = challenged(t, r.Begin(attempt("joe", MethodTicket), seededRand()), MethodTicket)
 		admitted(t, x.Answer("ticket1", &Extra{}), "joe", "backend", MethodTicket)
 		x = challenged(t, r.Begin(attempt("joe", MethodTicket), seededRand()), MethodTicket)
-		if o := respond(x.Answer("ticket2", &Extra{}).Inquiry); o.Refusal == nil {
+		if o := respond(x.Answer("ticket2", &Extra{}).Callout); o.Refusal == nil {
 			t.Errorf("an authenticator lets joe in: %+v", o)
 		}
 	}
 	a := attempt("joe", MethodTicket)
 	a.AuthRole = "operator"
-	if q := challenged(t, r.Begin(a, seededRand()), MethodTicket).Answer("ticket1", &Extra{}).Inquiry; q == nil ||
+	if q := challenged(t, r.Begin(a, seededRand()), MethodTicket).Answer("ticket1", &Extra{}).Callout; q == nil ||
 		q.Ticket != "" {
 		t.Errorf("the authenticator is shown a ticket of the configuration: %+v", q)
 	}
@@ -100,7 +100,7 @@ func TestDecoysResembleAuthenticatorUsers(t *testing.T) {
 	r := realmWithAuthenticator(t)
 	type appearance struct{ Provider, Role, Salted string }
 	of := func(name string, v *UserInfo) appearance {
-		o := r.Begin(attempt(name, MethodCRA), seededRand()).Inquiry.Answered(v)
+		o := r.Begin(attempt(name, MethodCRA), seededRand()).Callout.Answered(v)
 		x := challenged(t, o, MethodCRA)
 		var c struct{ AuthProvider, AuthRole string }
 		if err := json.Unmarshal([]byte(x.Challenge.Challenge), &c); err != nil {
@@ -180,7 +180,7 @@ func TestAuthenticatorCannotClaimConfiguredNames(t *testing.T) {
 		}
 		o := r.Begin(a, seededRand())
 		for o.Refusal == nil && o.Principal == nil {
-			if q := o.Inquiry; q != nil {
+			if q := o.Callout; q != nil {
 				if q.Ticket != "" && authID != "zoe" {
 					t.Errorf("the authenticator received the ticket of %s", authID)
 				}
@@ -256,7 +256,7 @@ func TestAuthIDOfAuthenticatorIsChecked(t *testing.T) {
 		{"Eve", "eve", "differs from the one that the client sent"},
 	} {
 		q := challenged(t, r.Begin(attempt(x.sent, MethodTicket), seededRand()), MethodTicket).Answer("an API key",
-			&Extra{}).Inquiry
+			&Extra{}).Callout
 		isAdmitted := q.Answered(&UserInfo{Role: "guest", AuthID: x.returned}).Principal != nil
 		if isAdmitted != (x.wantReason == "") || !strings.Contains(q.UnusableReason, x.wantReason) {
 			t.Errorf("sent %q, returned %.10q: admitted is %v with the reason %q, want the reason %q",

@@ -466,7 +466,7 @@ func TestTokensCoexistWithUsersAndAuthenticator(t *testing.T) {
 			&Extra{})
 	}
 	admitted(t, show("joe", "ticket1"), "joe", "backend", MethodTicket)
-	if o := show("zoe", "sesame"); o.Inquiry == nil || o.Inquiry.Ticket != "sesame" {
+	if o := show("zoe", "sesame"); o.Callout == nil || o.Callout.Ticket != "sesame" {
 		t.Errorf("a ticket that is not a token: %+v", o)
 	}
 	if o := show("zoe", tokenOf(t, "none", "", nil, claimsOfZoe(nil))); o.Refusal != InvalidTokenRefusal {

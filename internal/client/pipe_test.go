@@ -196,7 +196,8 @@ func (n *mockNode) expect(pattern string) (request int) {
 	got := receive(n.scene, n.received)
 	expression := strings.NewReplacer("#", `\d+`, "…", ".*").Replace(regexp.QuoteMeta(pattern))
 	if strings.Contains(pattern, "$") {
-		expression = strings.NewReplacer(`\$owner`, n.c.ownerToken, `\$stream`, n.c.onceStreamName).Replace(expression)
+		expression = strings.NewReplacer(`\$owner`, n.c.ownerToken,
+			`\$stream`, n.c.onceSequenceName).Replace(expression)
 	}
 	if !regexp.MustCompile("^" + expression + "$").MatchString(got) {
 		n.Fatalf("the client sent %s, want %s", got, pattern)

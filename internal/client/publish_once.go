@@ -215,7 +215,7 @@ func (c *Client) sendDueOncePublications() {
 	s := c.activeSession
 	for next, ok := c.oncePublisher.Next(); ok; next, ok = c.oncePublisher.Next() {
 		pub := next.Key
-		stream := c.onceStreamName
+		stream := c.onceSequenceName
 		sequenceNumber := next.OnceSeq
 		receipt := next.AfterReceipt
 		pub.firstSession = cmp.Or(pub.firstSession, s.sessionNumber)
@@ -228,7 +228,7 @@ func (c *Client) sendDueOncePublications() {
 			s.hasPublished = true
 			options := *pub.options
 			if sequenceNumber != 0 {
-				options.OnceStream = stream
+				options.OnceSequence = stream
 				options.OnceSequenceNumber = sequenceNumber
 				options.AfterReceipt = receipt
 			}

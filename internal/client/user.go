@@ -58,7 +58,7 @@ func (c *Client) adoptUser(s *session) {
 // subscriptions and registrations stay, because the router authorizes them again. c.mu is held.
 func (c *Client) dropUserState(s *session, err error) {
 	c.failOncePublications(err)
-	c.onceStreamName = NewSecret()
+	c.onceSequenceName = NewSecret()
 	c.keptSubscriber.ForgetSessions()
 
 	for _, sub := range slices.Clone(c.subscriptions) {

@@ -9,6 +9,6 @@ import (
 // shut down gracefully or were forgotten do not count.
 func (c *Cluster) HasPeers() bool {
 	return len(c.MissingNodes()) > 0 || peer.AnyMatches(c, func(p peer.Info) bool {
-		return p.State != gossip.Buried && (p.Alive || p.Routed() || p.CutOff)
+		return p.State != gossip.Tombstoned && (p.Alive || p.Routed() || p.CutOff)
 	})
 }

@@ -35,8 +35,8 @@
 // as storage or quarantine, is a separate type, and parts.go passes it the things that it depends
 // on.
 //
-// Cluster.Turn defines the order of the steps within one loop iteration. Table changes are sent
-// ahead of the messages that depend on them.
+// Cluster.EndIteration defines the order of the steps within one loop iteration. Table changes are
+// sent ahead of the messages that depend on them.
 //
 // # Large tables
 //

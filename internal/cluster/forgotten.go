@@ -30,8 +30,8 @@ func (a *forgottenAddresses) forget(name string) bool {
 }
 
 func (a *forgottenAddresses) stopDialing(name string) {
-	if m := a.peers.get(name); m != nil && !m.isAlive {
-		m.link.StopDialing()
+	if p := a.peers.get(name); p != nil && !p.isAlive {
+		p.link.StopDialing()
 	}
 }
 

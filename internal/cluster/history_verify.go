@@ -36,7 +36,7 @@ func (hs *histories) findIdleReplica(h *realmHistory) string {
 
 	subscribed := hs.subscribedNodes(h.realm, &h.HistoryConfig)
 	for _, name := range hs.replicas.ReplicasOf(string(h.encodedName())) {
-		if m := hs.cluster.Member(name); m != nil && !subscribed.Has(uint8(m.slot)) {
+		if p := hs.cluster.Peer(name); p != nil && !subscribed.Has(uint8(p.slot)) {
 			return name
 		}
 	}

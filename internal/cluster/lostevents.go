@@ -35,14 +35,14 @@ type lostEvents struct {
 
 // lossRecord lists the subscriptions of a peer that have missed events.
 type lossRecord struct {
-	incarnation     gossip.Life // the peer's latest incarnation that has missed any
+	incarnation     gossip.Incarnation // the peer's latest incarnation that has missed any
 	subscriptionIDs map[uint64]struct{}
 	affectsAll      bool // any subscription may have missed events
 }
 
 func (r *lossRecord) isEmpty() bool { return !r.affectsAll && len(r.subscriptionIDs) == 0 }
 
-func (r *lossRecord) add(incarnation gossip.Life, id uint64) {
+func (r *lossRecord) add(incarnation gossip.Incarnation, id uint64) {
 	if r.affectsAll || len(r.subscriptionIDs) == wire.MaxLossReportIDs {
 		r.addAll(incarnation)
 		return
@@ -55,7 +55,7 @@ func (r *lossRecord) add(incarnation gossip.Life, id uint64) {
 	r.incarnation = incarnation
 }
 
-func (r *lossRecord) addAll(incarnation gossip.Life) {
+func (r *lossRecord) addAll(incarnation gossip.Incarnation) {
 	*r = lossRecord{incarnation: incarnation, affectsAll: true}
 }
 
@@ -80,23 +80,23 @@ func (h linkHandler) EventLost(head []byte) { h.recordLostEvent(head) }
 
 // recordLostEvent records the peer's subscriptions that match an event. head is the beginning of
 // its frame.
-func (m *Member) recordLostEvent(head []byte) {
-	incarnation := m.hiddenState.routedIncarnation
+func (p *Peer) recordLostEvent(head []byte) {
+	incarnation := p.hiddenState.routedIncarnation
 	_, _, name, topic, err := wire.ParseDestination(head)
 	if err != nil { // the topic is longer than head
-		m.recordUnknownLosses(incarnation)
+		p.recordUnknownLosses(incarnation)
 		return
 	}
 
-	realm := m.cluster.realms.Get(wamp.UnsafeString(name))
+	realm := p.cluster.realms.Get(wamp.UnsafeString(name))
 	if !closesAfterLoss(realm) {
 		return
 	}
 
-	l := &m.lostEvents
+	l := &p.lostEvents
 	l.matchScratch = realm.Cell.Load().Broker.Match(topic, l.matchScratch[:0])
 	for _, e := range l.matchScratch {
-		if e.Nodes.Has(uint8(m.slot)) {
+		if e.Nodes.Has(uint8(p.slot)) {
 			l.add(incarnation, e.ID)
 		}
 	}
@@ -105,9 +105,9 @@ func (m *Member) recordLostEvent(head []byte) {
 
 // recordUnknownLosses is called when this node can no longer tell which events the peer misses,
 // usually because it discards the peer's subscriptions.
-func (m *Member) recordUnknownLosses(incarnation gossip.Life) {
-	if slices.ContainsFunc(m.cluster.realms.All(), closesAfterLoss) {
-		m.lostEvents.addAll(incarnation)
+func (p *Peer) recordUnknownLosses(incarnation gossip.Incarnation) {
+	if slices.ContainsFunc(p.cluster.realms.All(), closesAfterLoss) {
+		p.lostEvents.addAll(incarnation)
 	}
 }
 
@@ -115,17 +115,17 @@ func closesAfterLoss(r *route.Realm) bool { return r != nil && r.LikeCrossbar }
 
 // lossReportDueAt returns when reportLostEvents is due, or 0 if it is not. A report waits until
 // the peer is routed to, because its subscribers would otherwise return too early and miss more.
-func (m *Member) lossReportDueAt() int64 {
-	l := &m.lostEvents
-	if l.isEmpty() || l.isReporting || m.state != gossip.Reachable || m.link.State() != link.Up {
+func (p *Peer) lossReportDueAt() int64 {
+	l := &p.lostEvents
+	if l.isEmpty() || l.isReporting || p.state != gossip.Reachable || p.link.State() != link.Up {
 		return 0
 	}
 	return max(l.nextReportAt, 1)
 }
 
 // reportLostEvents sends the record to the peer, and restores it if no response arrives.
-func (m *Member) reportLostEvents(now int64) {
-	l := &m.lostEvents
+func (p *Peer) reportLostEvents(now int64) {
+	l := &p.lostEvents
 	record := l.lossRecord
 	l.lossRecord = lossRecord{}
 	l.isReporting = true
@@ -135,7 +135,7 @@ func (m *Member) reportLostEvents(now int64) {
 		Nonce:         record.incarnation.Nonce,
 		Subscriptions: slices.Sorted(maps.Keys(record.subscriptionIDs)),
 	})
-	m.link.Call(wire.RequestLostEvents, body, lossReportTimeout, func(_ []byte, err error) {
+	p.link.Call(wire.RequestLostEvents, body, lossReportTimeout, func(_ []byte, err error) {
 		l.isReporting = false
 		isRefused := errors.Is(err, wire.ErrUnknownRequest) || errors.Is(err, wire.ErrRequestRefused)
 		if err != nil && !isRefused {
@@ -152,7 +152,7 @@ func (c *Cluster) serveLostEvents(from string, body []byte, respond func([]byte,
 	}
 
 	// Sessions outlast a new incarnation of a running node, but not a restart.
-	isAffected := func(l gossip.Life) bool { return l.Nonce == report.Nonce }
+	isAffected := func(l gossip.Incarnation) bool { return l.Nonce == report.Nonce }
 	if isAffected(c.incarnation) || slices.ContainsFunc(c.tableReplication.earlierIncarnations, isAffected) {
 		c.log.Info("a peer has discarded events for this node; realms like Crossbar close the subscribers",
 			"node", from)

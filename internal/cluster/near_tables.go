@@ -50,7 +50,7 @@ func (n *nearPeers) confirmTables() {
 
 func (n *nearPeers) peersLacking(version uint64, among topics.NodeSet) (slots topics.NodeSet) {
 	for slot := range among.Each {
-		if m := n.peers.slots[slot]; m != nil && !n.hasAcked(m, version) {
+		if p := n.peers.slots[slot]; p != nil && !n.hasAcked(p, version) {
 			slots.Add(slot)
 		}
 	}
@@ -59,9 +59,9 @@ func (n *nearPeers) peersLacking(version uint64, among topics.NodeSet) (slots to
 
 // hasAcked reports whether a peer routes by a version of this node's tables. A new incarnation
 // counts its versions from the start.
-func (n *nearPeers) hasAcked(m *Member, version uint64) bool {
+func (n *nearPeers) hasAcked(p *Peer, version uint64) bool {
 	g := n.replication.gossip
-	return g.AckedVersion(m.name) >= min(version, g.Self().Version)
+	return g.AckedVersion(p.name) >= min(version, g.Self().Version)
 }
 
 // expectAck records that a peer owes the acknowledgement of a version, unless it owes an older one.

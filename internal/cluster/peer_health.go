@@ -80,7 +80,7 @@ const (
 // or been linked. The parameter named linked in its methods is the peer's most recently linked
 // incarnation.
 type probeState struct {
-	incarnation    gossip.Life
+	incarnation    gossip.Incarnation
 	addr           string // the gossip address that the peer advertises
 	firstSeenAt    int64
 	declaredDeadAt int64 // when SWIM last declared the peer dead; 0 if it is alive or has left
@@ -93,8 +93,8 @@ type probeState struct {
 
 // applyMembershipEvent records a membership event. It resets the probe state if the event reports
 // another incarnation or address.
-func (p *probeState) applyMembershipEvent(e *swim.Event, linked gossip.Life, now int64) {
-	if incarnation := gossip.Life(e.Life); e.Alive && (incarnation != p.incarnation || e.Addr != p.addr) {
+func (p *probeState) applyMembershipEvent(e *swim.Event, linked gossip.Incarnation, now int64) {
+	if incarnation := e.Incarnation; e.Alive && (incarnation != p.incarnation || e.Addr != p.addr) {
 		if p.incarnation == linked {
 			p.lastLinkedAddr = p.addr
 		}
@@ -118,18 +118,18 @@ func (p *probeState) neverResponded(now int64, peers int) bool {
 // A single response may have been on its way when the peer failed, or precede the first dial.
 func (p *probeState) respondsWithoutLink() bool { return p.responsesWithoutLink >= 2 }
 
-func (p *probeState) neverLinked(linked gossip.Life) bool {
+func (p *probeState) neverLinked(linked gossip.Incarnation) bool {
 	return p.addr != "" && linked != p.incarnation
 }
 
 // addressNeverLinked reports whether no incarnation of the peer has been linked while it advertised
 // its current address.
-func (p *probeState) addressNeverLinked(linked gossip.Life) bool {
+func (p *probeState) addressNeverLinked(linked gossip.Incarnation) bool {
 	return p.neverLinked(linked) && p.addr != p.lastLinkedAddr
 }
 
 // mayRejoin reports whether the peer has just failed without ever being linked.
-func (p *probeState) mayRejoin(linked gossip.Life, now int64) bool {
+func (p *probeState) mayRejoin(linked gossip.Incarnation, now int64) bool {
 	return p.neverLinked(linked) && p.declaredDeadAt != 0 && now-p.declaredDeadAt < rejoinGracePeriod
 }
 
@@ -160,14 +160,14 @@ type peerClockAndSettings struct {
 // this node's start and after each match.
 func (c *Cluster) CompareSettings(all bool) {
 	now := c.Now()
-	for m := range c.Members {
-		isDue := all || m.clockReportedBy != m.incarnation() ||
-			now-m.clockAndSettings.lastMatchedAt >= settingsRecheckInterval
-		if m.state != gossip.Reachable || !isDue {
+	for p := range c.Peers {
+		isDue := all || p.clockReportedBy != p.incarnation() ||
+			now-p.clockAndSettings.lastMatchedAt >= settingsRecheckInterval
+		if p.state != gossip.Reachable || !isDue {
 			continue
 		}
-		m.requestClockAndSettings(func(response []byte) {
-			m.clockAndSettings.compareWithLocal(response, c.host.SettingChecksums(), c.Now(), c.config.WallMillis())
+		p.requestClockAndSettings(func(response []byte) {
+			p.clockAndSettings.compareWithLocal(response, c.host.SettingChecksums(), c.Now(), c.config.WallMillis())
 		})
 	}
 }

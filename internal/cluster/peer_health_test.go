@@ -12,15 +12,16 @@ import (
 func TestAddressCountsAsTriedAfterRestart(t *testing.T) {
 	t.Parallel()
 	var p probeState
-	var linked gossip.Life
+	var linked gossip.Incarnation
 	announce := func(nonce uint64, addr string) {
-		p.applyMembershipEvent(&swim.Event{Alive: true, Life: swim.Life{Nonce: nonce}, Addr: addr}, linked, 0)
+		p.applyMembershipEvent(&swim.Event{Alive: true, Incarnation: swim.Incarnation{Nonce: nonce}, Addr: addr},
+			linked, 0)
 	}
 	announce(1, "10.0.0.1:7946")
 	if !p.addressNeverLinked(linked) {
 		t.Error("a new node's address counts as tried")
 	}
-	linked = gossip.Life{Nonce: 1}
+	linked = gossip.Incarnation{Nonce: 1}
 	announce(2, "10.0.0.1:7946")
 	if p.addressNeverLinked(linked) {
 		t.Error("the address counts as untried after a restart")

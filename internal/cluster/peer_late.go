@@ -22,4 +22,4 @@ func (h linkHandler) Lateness(l mesh.Lateness) {
 }
 
 // isSkippedByReads reports whether history reads go on without the peer.
-func (m *Member) isSkippedByReads() bool { return m.cluster.config.SkipLatePeers && m.link.IsLate() }
+func (p *Peer) isSkippedByReads() bool { return p.cluster.config.SkipLatePeers && p.link.IsLate() }

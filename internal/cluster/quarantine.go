@@ -45,30 +45,31 @@ type quarantine struct {
 
 // peerForgetting records whether this node and a peer have forgotten each other.
 type peerForgetting struct {
-	notifiedIncarnation link.Life // the peer's incarnation that this node has forgotten and notified
-	hasForgottenUs      bool      // the peer has sent a notice, and has not taken part in a whole quarantine since
+	notifiedIncarnation link.Incarnation // the peer's incarnation that this node has forgotten and notified
+	// the peer has sent a notice, and has not taken part in a whole quarantine since
+	hasForgottenUs bool
 }
 
 // notifyForgottenPeers must run before the links are flushed.
 func (q *quarantine) notifyForgottenPeers() {
 	revision := q.roll.ProcessRevision()
-	for m := range q.peers.all {
-		if revision != q.seenProcessRevision || m.state != gossip.Reachable {
-			m.notifyIfForgotten()
+	for p := range q.peers.all {
+		if revision != q.seenProcessRevision || p.state != gossip.Reachable {
+			p.notifyIfForgotten()
 		}
 	}
 	q.seenProcessRevision = revision
 }
 
-func (m *Member) notifyIfForgotten() {
-	f := &m.forgetting
-	incarnation := m.link.Link().PeerLife()
-	if !m.cluster.roll().HasForgotten(m.name, incarnation.Epoch) {
-		f.notifiedIncarnation = link.Life{}
+func (p *Peer) notifyIfForgotten() {
+	f := &p.forgetting
+	incarnation := p.link.Link().PeerIncarnation()
+	if !p.cluster.roll().HasForgotten(p.name, incarnation.Epoch) {
+		f.notifiedIncarnation = link.Incarnation{}
 	} else if f.notifiedIncarnation != incarnation {
 		f.notifiedIncarnation = incarnation
-		m.link.NotifyForgotten()
-		m.recordUnknownLosses(gossip.Life(incarnation)) // an earlier record may have been evicted with the peer
+		p.link.NotifyForgotten()
+		p.recordUnknownLosses(incarnation) // an earlier record may have been evicted with the peer
 	}
 }
 
@@ -80,10 +81,10 @@ func (h linkHandler) Forgotten() {
 }
 
 // checkForgettingOnLinkUp runs before a new connection carries data in either direction.
-func (m *Member) checkForgettingOnLinkUp() {
-	m.notifyIfForgotten()
-	if m.forgetting.hasForgottenUs {
-		m.cluster.quarantine.begin(m.slot)
+func (p *Peer) checkForgettingOnLinkUp() {
+	p.notifyIfForgotten()
+	if p.forgetting.hasForgottenUs {
+		p.cluster.quarantine.begin(p.slot)
 	}
 }
 
@@ -124,8 +125,8 @@ func (q *quarantine) tick() {
 		case endingSessions:
 			q.revocations.EndRefresh()
 			q.lastRevocationSweep = q.revocationSweeps.lastID
-			for m := range q.peers.all {
-				m.forgetting.hasForgottenUs = m.forgetting.hasForgottenUs && m.state != gossip.Reachable
+			for p := range q.peers.all {
+				p.forgetting.hasForgottenUs = p.forgetting.hasForgottenUs && p.state != gossip.Reachable
 			}
 		case authorizingSessions:
 			q.authorizeSessionsAgain()
@@ -150,14 +151,14 @@ func (q *quarantine) isStageComplete() bool {
 // can still deliver data.
 func (q *quarantine) canCatchUp() bool {
 	var reachesPeer, reachesSender, hasSuspectSender bool
-	for m := range q.peers.all {
-		switch isSender := m.forgetting.hasForgottenUs; {
-		case m.state == gossip.Reachable:
+	for p := range q.peers.all {
+		switch isSender := p.forgetting.hasForgottenUs; {
+		case p.state == gossip.Reachable:
 			reachesPeer = true
 			reachesSender = reachesSender || isSender
-		case isSender && m.link.State() == link.Up:
+		case isSender && p.link.State() == link.Up:
 			return false // its tables are still arriving, and may contain the authorizer
-		case isSender && m.link.State() == link.Suspect:
+		case isSender && p.link.State() == link.Suspect:
 			hasSuspectSender = true
 		}
 	}

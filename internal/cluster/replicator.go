@@ -116,19 +116,19 @@ func (h replicatorHost) Revoke(element, uri string) {
 }
 
 func (h replicatorHost) Add(node, element string) {
-	if m := h.cluster.Member(node); m != nil {
-		h.cluster.applyElement(m, element, true)
+	if p := h.cluster.Peer(node); p != nil {
+		h.cluster.applyElement(p, element, true)
 	}
 }
 
 func (h replicatorHost) Remove(node, element string) {
-	switch m := h.cluster.Member(node); {
-	case m == nil:
+	switch p := h.cluster.Peer(node); {
+	case p == nil:
 		return
-	case m.hiddenState.isUnrouted:
-		m.unrouteElement(element)
+	case p.hiddenState.isUnrouted:
+		p.unrouteElement(element)
 	default:
-		h.cluster.applyElement(m, element, false)
+		h.cluster.applyElement(p, element, false)
 	}
 }
 

@@ -131,11 +131,11 @@ func (cc *clusterClock) dropWrongClocksOfDepartedPeers() {
 		return
 	}
 
-	for m := range cc.peers.all {
-		absence, _ := cc.roll.AbsenceOf(m.name)
-		hasDeparted := m.hiddenState.isUnrouted && !absence.IsCutOff
-		if hasDeparted && m.clockOffset != (clockOffsetRange{}) && cc.isFarFromMedian(m.clockOffset.minOffset) {
-			m.clockOffset = clockOffsetRange{}
+	for p := range cc.peers.all {
+		absence, _ := cc.roll.AbsenceOf(p.name)
+		hasDeparted := p.hiddenState.isUnrouted && !absence.IsCutOff
+		if hasDeparted && p.clockOffset != (clockOffsetRange{}) && cc.isFarFromMedian(p.clockOffset.minOffset) {
+			p.clockOffset = clockOffsetRange{}
 			cc.applyPeerClocks()
 		}
 	}
@@ -143,10 +143,10 @@ func (cc *clusterClock) dropWrongClocksOfDepartedPeers() {
 
 func (cc *clusterClock) applyPeerClocks() {
 	var lows, highs []int64
-	for m := range cc.peers.all {
-		if m.clockOffset != (clockOffsetRange{}) {
-			lows = append(lows, m.clockOffset.minOffset)
-			highs = append(highs, m.clockOffset.maxOffset)
+	for p := range cc.peers.all {
+		if p.clockOffset != (clockOffsetRange{}) {
+			lows = append(lows, p.clockOffset.minOffset)
+			highs = append(highs, p.clockOffset.maxOffset)
 		}
 	}
 	cc.setPeerOffsets(lows, highs)
@@ -156,19 +156,19 @@ func (cc *clusterClock) applyPeerClocks() {
 // requestClockAndSettings requests the peer's clock and settings, updates the peer's clock offset,
 // and passes the response to the callback, which may be nil. The offset stays valid while the peer
 // is unreachable.
-func (m *Member) requestClockAndSettings(then func(response []byte)) {
-	c := m.cluster
+func (p *Peer) requestClockAndSettings(then func(response []byte)) {
+	c := p.cluster
 	sentAtMillis := toMillis(c.Now())
-	m.link.Call(wire.RequestSettingsChecksums, nil, peer.RequestTimeout, func(response []byte, err error) {
+	p.link.Call(wire.RequestSettingsChecksums, nil, peer.RequestTimeout, func(response []byte, err error) {
 		wall, _, parseErr := msgp.ReadInt64Bytes(response)
 		if err != nil || parseErr != nil {
 			return
 		}
 
-		m.clockReportedBy = m.incarnation()
-		m.clockOffset = clockOffsetRange{}
+		p.clockReportedBy = p.incarnation()
+		p.clockOffset = clockOffsetRange{}
 		if wall >= tables.MinValidWallMillis && wall < 1<<47 {
-			m.clockOffset = clockOffsetRange{wall - toMillis(c.Now()) - 1, wall - sentAtMillis + 1}
+			p.clockOffset = clockOffsetRange{wall - toMillis(c.Now()) - 1, wall - sentAtMillis + 1}
 		}
 		c.clock.applyPeerClocks()
 		if then != nil {
@@ -178,8 +178,8 @@ func (m *Member) requestClockAndSettings(then func(response []byte)) {
 }
 
 func (cc *clusterClock) hasClocksOfLinkedPeers() bool {
-	for m := range cc.peers.all {
-		if m.link.State() == link.Up && m.clockReportedBy != m.incarnation() {
+	for p := range cc.peers.all {
+		if p.link.State() == link.Up && p.clockReportedBy != p.incarnation() {
 			return false
 		}
 	}
@@ -237,13 +237,13 @@ func (re *retainedEvents) tickExpiry(now int64) {
 // recoverDropped recovers the peers' events that this node dropped or refused while its clock was
 // ahead.
 func (re *retainedEvents) recoverDropped() {
-	for m := range re.peers.all {
-		if !m.isRoutable() {
+	for p := range re.peers.all {
+		if !p.isRoutable() {
 			continue
 		}
-		for _, e := range re.replication.Gossip().Elements(m.name) {
+		for _, e := range re.replication.Gossip().Elements(p.name) {
 			if wire.IsRetained(e.Element) {
-				re.replication.applyElement(m, e.Element, true)
+				re.replication.applyElement(p, e.Element, true)
 			}
 		}
 	}

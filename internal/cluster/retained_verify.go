@@ -66,16 +66,16 @@ func (re *retainedEvents) fetchFromAllPeers(done func([]safety.Finding)) {
 		done(obstacles)
 	})
 
-	for m := range re.peers.all {
-		p := m.Info()
-		if !p.Routed() {
+	for p := range re.peers.all {
+		info := p.Info()
+		if !info.Routed() {
 			continue
 		}
 
 		join.Add()
-		re.handover.Fetch(p, func(err error) {
+		re.handover.Fetch(info, func(err error) {
 			if err != nil {
-				text := fmt.Sprintf("cannot compare the retained events with node %s: %v", p.Name, err)
+				text := fmt.Sprintf("cannot compare the retained events with node %s: %v", info.Name, err)
 				obstacles = append(obstacles, pending(text))
 			}
 			join.Done()

@@ -119,13 +119,13 @@ func (l *seedList) applyMembershipEvent(e *swim.Event) {
 // hasDeparted reports whether the seeds merely lag behind the graceful shutdown of the node at an
 // address.
 func (l *seedList) hasDeparted(a *listedSeed) bool {
-	p, isKnown := l.host.Peer(a.Name)
-	return isKnown && p.State == gossip.Buried && l.host.Now()-p.HiddenAt < departedSeedTimeout
+	p, isKnown := l.host.PeerInfo(a.Name)
+	return isKnown && p.State == gossip.Tombstoned && l.host.Now()-p.HiddenAt < departedSeedTimeout
 }
 
 // mayHideNode reports whether a node that this one cannot query may be running at an address.
 func (l *seedList) mayHideNode(a *listedSeed) bool {
-	if p, isKnown := l.host.Peer(a.Name); !a.isSilent() || a.isDismissed || (isKnown && p.Routed()) {
+	if p, isKnown := l.host.PeerInfo(a.Name); !a.isSilent() || a.isDismissed || (isKnown && p.Routed()) {
 		return false
 	}
 	if l.isDisposable { // a forgotten node counts again, because the seeds show that it is running

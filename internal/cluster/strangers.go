@@ -16,7 +16,7 @@ func (h strangerHost) Nonce() uint64 { return h.incarnation.Nonce }
 
 func (h strangerHost) PositionIssuer() uint64 { return h.roster.OwnNodeID() }
 
-func (h strangerHost) Quarantine(name string) { h.Member(name).link.NotifyForgotten() }
+func (h strangerHost) Quarantine(name string) { h.Peer(name).link.NotifyForgotten() }
 
 func (h strangerHost) Reauthorize(realm string, started, allDecided func()) {
 	h.log.Warn("a node that was not a peer may have relayed from PostgreSQL, so this node's sessions get a gap notice "+

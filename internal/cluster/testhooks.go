@@ -15,9 +15,9 @@ const (
 func (c *Cluster) Partitioned() []string { return c.metaEvents.publishedPartition.unreachableNames }
 
 // Kept returns the number of entries that stay in the tables although gossip has withdrawn them.
-func (m *Member) Kept() int {
-	if m.hiddenState.staleEntries == nil {
+func (p *Peer) Kept() int {
+	if p.hiddenState.staleEntries == nil {
 		return 0
 	}
-	return m.hiddenState.staleEntries.Len()
+	return p.hiddenState.staleEntries.Len()
 }

@@ -24,7 +24,7 @@ type Environment struct {
 	NewRandom           func() func() uint64 // returns a new stream of random numbers
 	WallMillis          func() int64         // returns Unix time in milliseconds
 	OpenPorts           func()               // opens the client ports; called once, when the node may serve clients
-	SaveIncarnation     func(gossip.Life) error
+	SaveIncarnation     func(gossip.Incarnation) error
 	SubmitBackgroundJob func(job func()) (accepted bool) // runs jobs in order, outside the event loops
 	// RunTranscodeJob runs a job that transcodes large payloads outside the event loops. Each
 	// worker has at most one such job at a time.
@@ -53,7 +53,7 @@ type Overrides struct {
 type Components struct {
 	Config      config.Config
 	Log         *slog.Logger
-	Incarnation gossip.Life
+	Incarnation gossip.Incarnation
 	LinkAddr    string
 	Realms      *route.Realms
 	Loops       []transport.Loop // the event loops, one for each of Config.Workers

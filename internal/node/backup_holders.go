@@ -23,7 +23,7 @@ func (b backupAdapter) OtherHistoryHolders() ([]string, error) {
 	return queryClusterLoop(n, func(done func([]string, error)) {
 		missing := slices.Concat(n.cluster.MissingNodes(), n.cluster.Report().Histories.AbsentNodes)
 		others := slices.Clone(missing)
-		for p := range n.cluster.Peers {
+		for p := range n.cluster.PeerInfos {
 			if p.Routed() {
 				others = append(others, p.Name)
 			}

@@ -19,7 +19,7 @@ import (
 // hookFunc adapts a function to hook.Hook.
 type hookFunc func(m *hook.Message) hook.Verdict
 
-func (f hookFunc) Judge(m *hook.Message) hook.Verdict { return f(m) }
+func (f hookFunc) Evaluate(m *hook.Message) hook.Verdict { return f(m) }
 
 // Loops borrow each other while the load is light, and stop during bursts or while they have
 // plugins. The race detector checks that each worker still has one owner at a time.

@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// Each turn of the cluster loop reads the wall clock, and an UNSUBSCRIBE does not.
+// Each iteration of the cluster loop reads the wall clock, and an UNSUBSCRIBE does not.
 func TestClusterLoopRestsUntilItHasInput(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 0)

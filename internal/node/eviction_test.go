@@ -52,8 +52,8 @@ func TestDepartedNodesAreEvicted(t *testing.T) {
 	defer func() {
 		if t.Failed() {
 			stays.executors[0].runAndWait(func() {
-				for m := range stays.cluster.Members {
-					t.Logf("%+v, link %v, %s", m.Info(), m.Link().State(), m.Link().Address())
+				for p := range stays.cluster.Peers {
+					t.Logf("%+v, link %v, %s", p.Info(), p.Link().State(), p.Link().Address())
 				}
 			})
 		}
@@ -69,7 +69,7 @@ func TestDepartedNodesAreEvicted(t *testing.T) {
 	last.Close()
 	stateIs := func(m admin.Member) bool { return m.Name == "last" && m.State != "reachable" && m.State != "suspect" }
 	eventually(t, "the killed node is unreachable", func() bool { return stateIs(stays.Status().Members[0]) }, stays)
-	for end := time.Now().Add(time.Second); time.Now().Before(end); stays.WaitTurn() {
+	for end := time.Now().Add(time.Second); time.Now().Before(end); stays.WaitForIteration() {
 		if status, _ := shownNodes(stays); len(status) != 1 {
 			t.Fatal("a node that may only be partitioned was evicted")
 		}

@@ -14,14 +14,14 @@ import (
 // calls to another node, at 64 per loop iteration. An op is the work of all nodes for one
 // publication, or for one call and its result.
 func BenchmarkForward(b *testing.B) {
-	const perTurn = 64
+	const perIteration = 64
 	for _, x := range []struct{ workers, others, size int }{{1, 1, 128}, {1, 3, 128}, {2, 1, 128}, {1, 1, 8192}} {
 		name := fmt.Sprintf("%dworkers,%dothers,%dbytes", x.workers, x.others, x.size)
 		b.Run("publish,"+name, func(b *testing.B) {
 			w, pub := forwarding(b, x.workers, x.others)
 			event := codec.AppendPublish(nil, simtest.Serializer, 1, nil, "t.x", simtest.Number(7, x.size))
-			for range b.N/perTurn + 1 {
-				for range perTurn {
+			for range b.N/perIteration + 1 {
+				for range perIteration {
 					pub.Loop.Handler.Received(pub.Conn, event)
 				}
 				pub.Loop.Due = true
@@ -37,15 +37,15 @@ func BenchmarkForward(b *testing.B) {
 		var m []byte
 		request := uint64(1)
 		invocation := uint64(0)
-		for range b.N/perTurn + 1 {
-			for range perTurn {
+		for range b.N/perIteration + 1 {
+			for range perIteration {
 				request++
 				m = codec.AppendCall(m[:0], simtest.Serializer, request, nil, "t.proc", simtest.Number(7, 128))
 				caller.Loop.Handler.Received(caller.Conn, m)
 			}
 			caller.Loop.Due = true
 			w.Advance(50 * time.Microsecond)
-			for range perTurn {
+			for range perIteration {
 				invocation++
 				m = codec.AppendYield(m[:0], simtest.Serializer, invocation, false, simtest.Number(7, 128))
 				callee.Loop.Handler.Received(callee.Conn, m)

@@ -170,7 +170,7 @@ func eventually(t *testing.T, what string, holds func() bool, nodes ...*Node) {
 			return true
 		}
 		for _, n := range nodes {
-			n.WaitTurn()
+			n.WaitForIteration()
 		}
 		return false
 	})

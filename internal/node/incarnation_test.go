@@ -10,7 +10,7 @@ import (
 // rows returns the number of entries in n's routing tables that belong to the named node.
 func rows(n *Node, name string) (count int) {
 	n.executors[0].runAndWait(func() {
-		p, known := n.cluster.Peer(name)
+		p, known := n.cluster.PeerInfo(name)
 		if !known {
 			return
 		}

@@ -28,7 +28,7 @@ func TestQueriesDuringShutdownDoNotHang(t *testing.T) {
 					n.Digest()
 					n.Reachable()
 					n.Live()
-					n.WaitTurn()
+					n.WaitForIteration()
 					if i == 10 {
 						asked <- struct{}{}
 					}
@@ -50,7 +50,7 @@ func TestQueriesDuringShutdownDoNotHang(t *testing.T) {
 		work.Wait()
 		n.Counters()
 		n.Status()
-		n.WaitTurn()
+		n.WaitForIteration()
 		n.Drain()
 	}
 }

@@ -17,7 +17,7 @@ func TestBroadcastFollowsDeliveredFrames(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 2, "a", "b")
 	a := w.Nodes[0]
-	slot, workers := a.Member("b").Info().Slot, node.ClusterWorkers(a.Core)
+	slot, workers := a.Peer("b").Info().Slot, node.ClusterWorkers(a.Core)
 	workers.Deliver(uint8(slot), []byte("a response"), 1<<1)
 	workers.Broadcast(worker.Input{Kind: worker.InNodeLost, Node: slot})
 	if kinds := node.TakeMail(a.Core, 1); len(kinds) != 2 || kinds[0] != node.MailFrames || kinds[1] != node.MailInput {
@@ -42,7 +42,7 @@ func TestProposalsCountAgainstTheMailbox(t *testing.T) {
 				h.Received(c.Conn, codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1),
 					fmt.Sprint("com.example.topic.", c.Conn, ".", i), wamp.Exact))
 			}
-			l.Deadline, _ = h.Turn(w.Now)
+			l.Deadline, _ = h.EndIteration(w.Now)
 		}
 		most = max(most, w.Nodes[0].Backlog(0))
 		if l.Paused[c.Conn] {
@@ -82,9 +82,9 @@ func TestMailboxIsReadInBoundedSteps(t *testing.T) {
 		for range backlog {
 			send()
 		}
-		w.AroundTurn = func(turn func()) {
+		w.AroundIteration = func(iteration func()) {
 			before := handled
-			turn()
+			iteration()
 			if handled-before > node.MailsPerIteration {
 				t.Fatalf("one iteration handled %d mailbox entries", handled-before)
 			}

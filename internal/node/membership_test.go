@@ -38,7 +38,7 @@ func runLogged(t *testing.T, h embedderSettings, words ...string) (*Node, *logbo
 // stateOf returns n's view of the named node.
 func stateOf(n *Node, other string) (s gossip.PeerState) {
 	n.executors[0].runAndWait(func() {
-		if p, known := n.cluster.Peer(other); known {
+		if p, known := n.cluster.PeerInfo(other); known {
 			s = p.State
 		}
 	})

@@ -133,7 +133,7 @@ func (m *metaCalls) mayRequestPeers(q *route.Query) bool {
 	if q.Kind == route.QueryLastEvents {
 		return false
 	}
-	for range m.node.cluster.Members {
+	for range m.node.cluster.Peers {
 		return true
 	}
 	return false

@@ -217,7 +217,7 @@ func (e *executor) installHooks(all []runningPlugin) {
 	for i := range e.installedHooks {
 		hookList[i] = e.installedHooks[i].hook
 	}
-	e.worker.SetJudges(hookList)
+	e.worker.SetHooks(hookList)
 	e.updateLendable()
 }
 

@@ -36,7 +36,7 @@ func (a actor) Instance(log func(string)) (pluginInstance, error) {
 	return &a, nil
 }
 
-func (a *actor) Judge(m *hook.Message) hook.Verdict {
+func (a *actor) Evaluate(m *hook.Message) hook.Verdict {
 	if a.closed {
 		a.t.Error("a closed plugin was called")
 	}

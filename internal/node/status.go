@@ -74,7 +74,7 @@ func (n *Node) Digest() (digest string) {
 // Reachable returns the number of peers that the node routes to over a working link.
 func (n *Node) Reachable() (count int) {
 	n.clusterExecutor.runAndWait(func() {
-		for p := range n.cluster.Peers {
+		for p := range n.cluster.PeerInfos {
 			if p.State == gossip.Reachable {
 				count++
 			}
@@ -83,5 +83,6 @@ func (n *Node) Reachable() (count int) {
 	return count
 }
 
-// WaitTurn blocks until the cluster loop has handled the entries that are already in its mailbox.
-func (n *Node) WaitTurn() { n.clusterExecutor.runAndWait(func() {}) }
+// WaitForIteration blocks until the cluster loop has handled the entries that are already in its
+// mailbox.
+func (n *Node) WaitForIteration() { n.clusterExecutor.runAndWait(func() {}) }

@@ -107,11 +107,11 @@ func TestLinkTLSOlderNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.onMembershipEvent(swim.Event{
-		Kind:     swim.EvMember,
-		Name:     "n0",
-		Life:     swim.Life{Epoch: 1, Nonce: 1},
-		Alive:    true,
-		LinkAddr: "127.0.0.1:1",
+		Kind:        swim.EvMember,
+		Name:        "n0",
+		Incarnation: swim.Incarnation{Epoch: 1, Nonce: 1},
+		Alive:       true,
+		LinkAddr:    "127.0.0.1:1",
 	})
 	_, path, _ := strings.Cut(n.linkListeners.advertisedSocket, ":")
 	c, err := net.Dial("unix", path)
@@ -120,9 +120,10 @@ func TestLinkTLSOlderNode(t *testing.T) {
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(patience))
-	older := link.New(link.Config{Self: "n0", Peer: "n1", Life: link.Life{Epoch: 1, Nonce: 1}, Nonce: func() uint64 {
-		return 1
-	}, Dialer: true})
+	older := link.New(link.Config{Self: "n0", Peer: "n1", Incarnation: link.Incarnation{Epoch: 1, Nonce: 1},
+		Nonce: func() uint64 {
+			return 1
+		}, Dialer: true})
 	for _, e := range older.Step(&link.Input{Kind: link.InUp, Conn: 1, Dialed: true}, nil) {
 		if e.Kind == link.FxWrite {
 			c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(e.Bytes))), e.Bytes...))

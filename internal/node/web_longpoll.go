@@ -22,7 +22,7 @@ const lastPollsTimeout = 2 * time.Second
 type longPollCluster struct{ node *Node }
 
 // longPollTag returns a part of an incarnation's random nonce, which all its peers know.
-func longPollTag(incarnation gossip.Life) longpoll.NodeTag {
+func longPollTag(incarnation gossip.Incarnation) longpoll.NodeTag {
 	var nonce [8]byte
 	binary.LittleEndian.PutUint64(nonce[:], incarnation.Nonce)
 	return longpoll.NodeTag(nonce[:])
@@ -40,8 +40,8 @@ func (c longPollCluster) Call(to longpoll.NodeTag, request []byte) ([]byte, erro
 
 	n := c.node
 	n.clusterExecutor.RunLater(func() {
-		for p := range n.cluster.Peers {
-			if longPollTag(p.Life) == to {
+		for p := range n.cluster.PeerInfos {
+			if longPollTag(p.Incarnation) == to {
 				n.cluster.Call(p.Name, wire.RequestLongPoll, request, longpoll.ForwardTimeout, done)
 				return
 			}

@@ -25,7 +25,7 @@ const (
 	readOverheadNanos = int64(20 * time.Microsecond)
 	// mailboxNanosPerByte is the least charge for a mailbox entry. It stops the heavy clients at a
 	// fifth of maxMailboxBytes, because a full mailbox also pauses light clients and links.
-	mailboxNanosPerByte = int64(transport.DefaultTurnTime) / (maxMailboxBytes / 2)
+	mailboxNanosPerByte = int64(transport.DefaultIterationTime) / (maxMailboxBytes / 2)
 	// peerNanosPerByte converts unacknowledged table changes to a peer's time. It is low, because
 	// peers delay their acknowledgements: about 128 KiB make a backlog.
 	peerNanosPerByte = 16
@@ -211,7 +211,7 @@ func (e *executor) measurePeerBacklog() {
 
 // hasTimeForMailbox reports whether the iteration may handle more entries.
 func (e *executor) hasTimeForMailbox() bool {
-	return e.meter.charger != nil && transport.Nanotime()-e.loop.Now() < int64(transport.DefaultTurnTime)
+	return e.meter.charger != nil && transport.Nanotime()-e.loop.Now() < int64(transport.DefaultIterationTime)
 }
 
 // AwaitedResponses implements transport.Workload.

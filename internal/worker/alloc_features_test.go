@@ -46,7 +46,7 @@ func TestAllFeaturesAllocs(t *testing.T) {
 				n++
 			})
 		}
-		if b.Worker.Stats().Inquiries != 0 {
+		if b.Worker.Stats().Callouts != 0 {
 			t.Error("the authorizer was called")
 		}
 	}

@@ -155,11 +155,11 @@ func (s *calloutState) start(slot uint32, call callout, callback func(*calloutRe
 
 	switch {
 	case s.worker.inboxes.hasGivenUp(slot):
-		s.stats.Inquiries++
+		s.stats.Callouts++
 		s.finishedCallouts = append(s.finishedCallouts,
 			finishedCallout{callback, calloutResult{failureReason: closedSessionText}})
 	case !s.admit(x, len(msg)):
-		s.stats.Inquiries++
+		s.stats.Callouts++
 		s.finishedCallouts = append(s.finishedCallouts,
 			finishedCallout{callback, calloutResult{failureReason: calloutsFullText, tooManyCallouts: true}})
 	case !s.worker.inboxes.early.tryAdopt(slot, call, x, callback):
@@ -172,7 +172,7 @@ func (s *calloutState) start(slot uint32, call callout, callback func(*calloutRe
 // exactly once, at the end of this step or of a later one. It fills in x, which may be nil.
 func (s *calloutState) send(call callout, x *calloutHandle, callback func(*calloutResult)) {
 	realm := call.realm
-	s.stats.Inquiries++
+	s.stats.Callouts++
 	if entry := call.httpProcedure(); entry != nil {
 		s.sendOverHTTP(entry, call, x, callback)
 		return

@@ -14,13 +14,13 @@ import (
 
 // Pending logins, however many, leave auth callout capacity for established sessions.
 func TestLoginsLeaveCalloutCapacityForSessions(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{Invocations: 3 * worker.MaxInquiries})
+	c := routertest.New(t, 1, 1, 0, worker.Limits{Invocations: 3 * worker.MaxCallouts})
 	z := c.Connect("z", 0, 0, wamp.JSON, 0)
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(z, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`,
 		`[64,1,{},"com.auth.who"]`, `[64,2,{},"com.auth.ask"]`)
 	c.SendAndSettle(a, `[1,"asked",`+routertest.CancelAndProgressFeatures+`]`)
-	for i := range worker.MaxInquiries + 1 {
+	for i := range worker.MaxCallouts + 1 {
 		c.Connect(fmt.Sprint("stranger", i), 0, 0, wamp.JSON, 0).Send(`[1,"dyn",{"roles":{"caller":{}}}]`)
 	}
 	c.Settle()

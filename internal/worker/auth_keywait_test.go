@@ -148,7 +148,7 @@ func TestInvalidTokensCauseNoFetch(t *testing.T) {
 
 func TestLoginsThatWaitForKeysAreLimited(t *testing.T) {
 	i := newRotatingIssuer(t)
-	for range worker.MaxInquiries / 2 {
+	for range worker.MaxCallouts / 2 {
 		if c := i.login(newKeyHeader, newKeyClaims); !c.Paused {
 			t.Fatalf("below the limit: %q", c.Received)
 		}

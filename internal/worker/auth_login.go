@@ -147,8 +147,8 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 	case o.Principal != nil:
 		o.Principal.RecordCertificate(new(w.logins.channels.get(slot)))
 		w.openSessionAndWelcome(slot, &x, o.Principal, &o.Welcome)
-	case o.Inquiry != nil:
-		w.callAuthenticator(slot, x, o.Inquiry)
+	case o.Callout != nil:
+		w.callAuthenticator(slot, x, o.Callout)
 	case o.KeyWait != nil:
 		w.awaitIssuerKey(slot, x, o.KeyWait)
 	case o.Exchange != nil:

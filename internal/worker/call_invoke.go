@@ -216,7 +216,7 @@ func (w *Worker) chooseInvocationIDs(slot uint32) {
 // invocation that is not running is dropped. In a strict realm, an id that was never issued is a
 // protocol violation (PVI-09, A-02, CAL-12, LEV-03).
 func (w *Worker) validateInvocationID(slot uint32, request uint64) *dealer.Invocation {
-	v, verdict := w.openInvocations.Judge(dealer.Slot(slot), request)
+	v, verdict := w.openInvocations.Classify(dealer.Slot(slot), request)
 	switch {
 	case verdict == dealer.NotIssued && w.sessions.sessions[slot].realm.Strict:
 		w.abortForViolation(slot, w.textWithNumber("no invocation ", int64(request), " was sent to this session"))

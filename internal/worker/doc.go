@@ -155,7 +155,7 @@
 // The worker hosts an eventstore.Store (recovery.go). It marks subscriptions as kept
 // (recovery_keep.go), starts them (recovery_start.go, recovery_early.go), holds a session's events
 // back until it resumes (recovery_resume.go), delays PUBLISHED until a replica has the event
-// (recovery_acks.go) and tracks x_once streams (publish_once.go, publish_late.go).
+// (recovery_acks.go) and tracks publisher sequences (publish_once.go, publish_late.go).
 //
 // # Near peers
 //

@@ -22,7 +22,7 @@ const (
 	MaxFaults             = maxHookFailures
 	FaultsTime            = hookFailureWindow
 	MaxGivenExtra         = maxAuthenticatorExtraBytes
-	MaxInquiries          = maxCallouts
+	MaxCallouts           = maxCallouts
 	LeaveLook             = cleanupPollInterval
 	LeaveStep             = maxCleanupOpsPerStep
 	MaxHeldOutputBytes    = maxHeldOutputBytes

@@ -98,7 +98,7 @@ func playChaos(t testing.TB, script []byte) {
 	c := routertest.New(t, 2, 2, 1,
 		worker.Limits{Calls: 4, Subscriptions: 4, Registrations: 4, Sessions: 16, Waiting: 3})
 	for _, w := range c.Nodes[1].Workers {
-		w.SetJudges([]*worker.InstalledHook{
+		w.SetHooks([]*worker.InstalledHook{
 			{Hook: randomHook(), Counts: new(worker.HookCounts)},
 			{Hook: randomHook(), Open: true, Counts: new(worker.HookCounts)},
 		})

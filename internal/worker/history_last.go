@@ -261,7 +261,7 @@ func (h *historyReads) finishLastEventsCall(
 	}
 
 	if !a.Incomplete && !a.Evicted {
-		covered := func() []wire.PublicationKey { return t.LatestByStream(x.fetched, fetched.Truncation, &q.History) }
+		covered := func() []wire.PublicationKey { return t.LatestBySequence(x.fetched, fetched.Truncation, &q.History) }
 		if r != nil {
 			r.ReportOrphanedRetries(now, q.ID, covered)
 		} else {
@@ -295,7 +295,7 @@ func (h *historyReads) lacksUnrecordedEvent(
 	if fetched.Truncation.Truncated && len(fetched.Records) >= max(limits.Events, 1) {
 		since = max(since, fetched.Records[0].At-1)
 	}
-	if fetched.Truncation.EvictedUpToStamp != 0 { // an eviction can erase the record of the dropped streams
+	if fetched.Truncation.EvictedUpToStamp != 0 { // an eviction can erase the record of the dropped sequences
 		calledAt := h.epoch + (call.deadline-sourceConfirmTimeout)/1e6
 		since = max(since, calledAt-1)
 	}

@@ -8,30 +8,30 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-// maxAwaitedRetryEntries limits the subscriptions and streams in a worker's awaitedRetries. Beyond
-// it, a result of kleeblatt.session.last has the notice unreachable.
+// maxAwaitedRetryEntries limits the subscriptions and sequences in a worker's awaitedRetries.
+// Beyond it, a result of kleeblatt.session.last has the notice unreachable.
 const maxAwaitedRetryEntries = 1 << 20
 
 // awaitedRetries lets a subscription that is not kept accept the retries that its result of
-// kleeblatt.session.last has lacked. They belong to streams that were orphaned at that time (see
+// kleeblatt.session.last has lacked. They belong to sequences that were orphaned at that time (see
 // eventstore.LossSerial), so the worker takes them for duplicates.
 type awaitedRetries struct {
-	bySlot     map[uint32]map[uint64]*coveredStreams // by subscription id
+	bySlot     map[uint32]map[uint64]*coveredSequences // by subscription id
 	entryCount int
 }
 
-// coveredStreams describes what a subscriber has of the streams that were orphaned when it got its
-// past.
-type coveredStreams struct {
+// coveredSequences describes what a subscriber has of the sequences that were orphaned when it got
+// its past.
+type coveredSequences struct {
 	loss   eventstore.LossSerial
-	latest []wire.PublicationKey // at most one for each stream, sorted
+	latest []wire.PublicationKey // at most one for each sequence, sorted
 	// lacksDeliveries is set if the table was too full to record a delivery. The subscriber then
 	// accepts only first retries.
 	lacksDeliveries bool
 }
 
-// add records a result. covered returns its latest publication of each stream, sorted. add returns
-// false if the table is full.
+// add records a result. covered returns its latest publication of each sequence, sorted. add
+// returns false if the table is full.
 func (a *awaitedRetries) add(
 	store *eventstore.Store,
 	slot uint32,
@@ -43,9 +43,9 @@ func (a *awaitedRetries) add(
 		return true
 	}
 
-	c := &coveredStreams{loss: loss}
+	c := &coveredSequences{loss: loss}
 	for _, k := range covered() {
-		if store.IsOrphanedSince(k.Stream, loss) {
+		if store.IsOrphanedSince(k.Sequence, loss) {
 			c.latest = append(c.latest, k)
 		}
 	}
@@ -55,10 +55,10 @@ func (a *awaitedRetries) add(
 
 	a.remove(slot, id)
 	if a.bySlot == nil {
-		a.bySlot = map[uint32]map[uint64]*coveredStreams{}
+		a.bySlot = map[uint32]map[uint64]*coveredSequences{}
 	}
 	if a.bySlot[slot] == nil {
-		a.bySlot[slot] = map[uint64]*coveredStreams{}
+		a.bySlot[slot] = map[uint64]*coveredSequences{}
 	}
 	a.bySlot[slot][id] = c
 	a.entryCount += 1 + len(c.latest)
@@ -80,13 +80,13 @@ func (a *awaitedRetries) dropSession(slot uint32) {
 }
 
 // awaitedAfter returns the number above which a subscriber lacks the publications of an orphaned
-// stream. For other streams, it returns the maximum value.
-func (a *awaitedRetries) awaitedAfter(store *eventstore.Store, slot uint32, id, stream uint64) uint64 {
+// sequence. For other sequences, it returns the maximum value.
+func (a *awaitedRetries) awaitedAfter(store *eventstore.Store, slot uint32, id, sequence uint64) uint64 {
 	c := a.bySlot[slot][id]
-	if c == nil || !store.IsOrphanedSince(stream, c.loss) {
+	if c == nil || !store.IsOrphanedSince(sequence, c.loss) {
 		return math.MaxUint64
 	}
-	if i, found := c.indexOf(stream); found {
+	if i, found := c.indexOf(sequence); found {
 		return c.latest[i].N
 	}
 	return 0
@@ -101,7 +101,7 @@ func (a *awaitedRetries) has(
 	arrival eventstore.Arrival,
 ) bool {
 	if f.Flags&wire.FlagRecordedInHistory == 0 ||
-		f.OriginalKey().N <= a.awaitedAfter(store, slot, id, f.Once.Stream) {
+		f.OriginalKey().N <= a.awaitedAfter(store, slot, id, f.Once.Sequence) {
 		return false
 	}
 	return !arrival.IsSecondRetry || !a.bySlot[slot][id].lacksDeliveries
@@ -110,7 +110,7 @@ func (a *awaitedRetries) has(
 // recordDelivery records a publication for which has was true.
 func (a *awaitedRetries) recordDelivery(slot uint32, id uint64, f *wire.Frame) {
 	c := a.bySlot[slot][id]
-	if i, found := c.indexOf(f.Once.Stream); found {
+	if i, found := c.indexOf(f.Once.Sequence); found {
 		c.latest[i] = f.OriginalKey()
 	} else if a.entryCount < maxAwaitedRetryEntries {
 		c.latest = slices.Insert(c.latest, i, f.OriginalKey())
@@ -120,7 +120,7 @@ func (a *awaitedRetries) recordDelivery(slot uint32, id uint64, f *wire.Frame) {
 	}
 }
 
-func (c *coveredStreams) indexOf(stream uint64) (i int, found bool) {
-	i, _ = slices.BinarySearchFunc(c.latest, wire.PublicationKey{Stream: stream}, wire.PublicationKey.Compare)
-	return i, i < len(c.latest) && c.latest[i].Stream == stream
+func (c *coveredSequences) indexOf(sequence uint64) (i int, found bool) {
+	i, _ = slices.BinarySearchFunc(c.latest, wire.PublicationKey{Sequence: sequence}, wire.PublicationKey.Compare)
+	return i, i < len(c.latest) && c.latest[i].Sequence == sequence
 }

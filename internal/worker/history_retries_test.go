@@ -20,13 +20,13 @@ func TestAwaitedRetriesAreRefusedAtTheLimitUntilASubscriberLeaves(t *testing.T) 
 	store := eventstore.New(eventstore.Config{}, idleHost{})
 	store.SetRosterView(1, &eventstore.RosterView{Nodes: &eventstore.Nodes{All: []eventstore.Node{self, peer}}})
 	var past []wire.PublicationKey
-	for stream := uint64(1); stream < entriesPerSubscription; stream++ {
-		store.RecordArrival(1, &wire.OnceStreamPosition{Stream: stream, N: 2}, peer.Slot)
-		past = append(past, wire.PublicationKey{Stream: stream, N: 1})
+	for sequence := uint64(1); sequence < entriesPerSubscription; sequence++ {
+		store.RecordArrival(1, &wire.OnceSequencePosition{Sequence: sequence, N: 2}, peer.Slot)
+		past = append(past, wire.PublicationKey{Sequence: sequence, N: 1})
 	}
 	unrecorded := &wire.Frame{
-		Flags: wire.FlagOnceStream | wire.FlagRecordedInHistory,
-		Once:  wire.OnceStreamPosition{Stream: entriesPerSubscription, N: 1},
+		Flags: wire.FlagOnceSequence | wire.FlagRecordedInHistory,
+		Once:  wire.OnceSequencePosition{Sequence: entriesPerSubscription, N: 1},
 	}
 	store.RecordArrival(1, &unrecorded.Once, peer.Slot)
 	store.SetRosterView(2, &eventstore.RosterView{Nodes: &eventstore.Nodes{All: []eventstore.Node{self}}})

@@ -56,7 +56,7 @@ type HookCounts struct {
 
 // HookReport describes a hook's verdict for the log.
 type HookReport struct {
-	Judge      string // the hook's name
+	HookName   string // the hook's name
 	ReportOnly bool   // the verdict was not enforced
 	// the hook itself failed on the message
 	Failed      bool
@@ -269,10 +269,10 @@ func (h *hookRunner) callHook(
 	case invalid != nil:
 		v = hook.Verdict{Action: hook.Refuse, Error: wamp.ErrInvalidArgument, Text: invalid.Error()}
 	case installed.Clock == nil:
-		v = installed.Hook.Judge(&h.message)
+		v = installed.Hook.Evaluate(&h.message)
 	default:
 		from := installed.Clock()
-		v = installed.Hook.Judge(&h.message)
+		v = installed.Hook.Evaluate(&h.message)
 		n.Time += installed.Clock() - from
 	}
 
@@ -418,7 +418,7 @@ func (h *hookRunner) logVerdict(slot uint32, installed *InstalledHook, v *hook.V
 	}
 
 	h.reports = append(h.reports, HookReport{
-		Judge:      installed.Name,
+		HookName:   installed.Name,
 		ReportOnly: installed.ReportOnly,
 		Failed:     v.Failed,
 		Action:     v.Action,

@@ -10,17 +10,17 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// SetJudges replaces the worker's hooks. The worker does not call the old ones again. Call it
+// SetHooks replaces the worker's hooks. The worker does not call the old ones again. Call it
 // between two steps.
-func (w *Worker) SetJudges(all []*InstalledHook) {
+func (w *Worker) SetHooks(all []*InstalledHook) {
 	w.fanout.batch.end()
 	clear(w.authorization.cache.ruleVerdicts) // the cache has entries for the URI rules of the old hooks
 	w.hooks.installHooks(all)
 }
 
-// Judgement returns the hook verdict that an FxHookReport refers to. It is valid until the next
+// HookReportOf returns the hook verdict that an FxHookReport refers to. It is valid until the next
 // Step. It is not a field of Effect, because a larger Effect would slow down every message.
-func (w *Worker) Judgement(e *Effect) *HookReport { return &w.hooks.reports[e.N] }
+func (w *Worker) HookReportOf(e *Effect) *HookReport { return &w.hooks.reports[e.N] }
 
 // runPublishHooks runs the hooks on a PUBLISH and reports whether to route it. If it returns false,
 // it has already sent any ERROR or PUBLISHED that the publisher expects.

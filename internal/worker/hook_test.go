@@ -18,7 +18,7 @@ import (
 // hookFunc adapts a function to the hook interface.
 type hookFunc func(*hook.Message) hook.Verdict
 
-func (f hookFunc) Judge(m *hook.Message) hook.Verdict { return f(m) }
+func (f hookFunc) Evaluate(m *hook.Message) hook.Verdict { return f(m) }
 
 // clusterWithHooks returns a cluster with the same hooks on all workers.
 func clusterWithHooks(t testing.TB, nodes int, all ...*worker.InstalledHook) *routertest.Cluster {
@@ -34,7 +34,7 @@ func clusterWithHooks(t testing.TB, nodes int, all ...*worker.InstalledHook) *ro
 				}
 				own = append(own, &copied)
 			}
-			w.SetJudges(own)
+			w.SetHooks(own)
 		}
 	}
 	return c
@@ -357,7 +357,7 @@ func TestHookAllocs(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		b := routertest.NewBench(t, 1)
 		counts := new(worker.HookCounts)
-		b.Worker.SetJudges([]*worker.InstalledHook{
+		b.Worker.SetHooks([]*worker.InstalledHook{
 			{
 				Hook:   hookFunc(func(m *hook.Message) hook.Verdict { return hook.Verdict{} }),
 				Counts: counts,

@@ -28,7 +28,7 @@ func (w *Worker) Owed(b []byte) (n, optional int) {
 	isKnownTestament := f.Kind == wire.PublishTestament && w.testaments.copies.byID.Get(f.ID).serial != 0
 
 	var arrival eventstore.Arrival
-	if f.Flags&wire.FlagOnceStream != 0 {
+	if f.Flags&wire.FlagOnceSequence != 0 {
 		arrival = w.eventRecovery.store.PeekArrival(&f.Once)
 	}
 

@@ -30,12 +30,12 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	}
 
 	acknowledge := wantsAck(m)
-	var stream *eventstore.OnceStream
+	var sequence *eventstore.OnceSequence
 	// These options are handled before validation, so that x_after takes effect even if the
 	// publication is refused.
 	if o.Has&(codec.OptOnce|codec.OptAfter) != 0 {
 		var reason string
-		stream, reason = w.onceStreamOf(slot, o)
+		sequence, reason = w.onceSequenceOf(slot, o)
 		if reason != "" {
 			w.failPublish(slot, m, acknowledge, wamp.ErrInvalidArgument, reason)
 			return
@@ -84,15 +84,15 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 
 		// Subscribers rely on the replay for the order of a sequence, and for a retained value that
 		// they have missed.
-		if o.Volatile && stream == nil && f.Flags&wire.FlagRetain == 0 {
+		if o.Volatile && sequence == nil && f.Flags&wire.FlagRetain == 0 {
 			f.MakeVolatile()
 		}
 	}
 
-	if stream != nil {
-		stream.AssignPublicationID(w.now, f, o.StreamNumber)
+	if sequence != nil {
+		sequence.AssignPublicationID(w.now, f, o.OnceNumber)
 		if s.authSource == route.AuthRelay &&
-			!w.eventRecovery.onceStreamsBySlot[slot].admitFromRelay(w, slot, m, f, to) {
+			!w.eventRecovery.onceSequencesBySlot[slot].admitFromRelay(w, slot, m, f, to) {
 			return
 		}
 	}
@@ -102,7 +102,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	if f.Flags&wire.FlagRetain != 0 {
 		f.SetVersion(w.versionOf(f, s.realm))
 		if o.RetainRequired {
-			w.retainBeforeDelivery(slot, m, f, stream)
+			w.retainBeforeDelivery(slot, m, f, sequence)
 			return
 		}
 	}
@@ -131,7 +131,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	}
 
 	if acknowledge {
-		w.acknowledgePublication(slot, m.Request, f, to, stream, tooLarge)
+		w.acknowledgePublication(slot, m.Request, f, to, sequence, tooLarge)
 	}
 }
 

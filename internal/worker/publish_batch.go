@@ -61,7 +61,7 @@ func hasNoPublishOptions(m *codec.Message) bool { return m.Options.Has == 0 && m
 // needsNoSubscriberChecks reports whether all subscribers get a publication without individual
 // checks.
 func needsNoSubscriberChecks(f *wire.Frame) bool {
-	return f.Filter.Has == 0 && f.Flags&(wire.FlagRetain|wire.FlagOnceStream|wire.FlagRecordedInHistory) == 0 &&
+	return f.Filter.Has == 0 && f.Flags&(wire.FlagRetain|wire.FlagOnceSequence|wire.FlagRecordedInHistory) == 0 &&
 		f.Kind != wire.PublishTestament
 }
 

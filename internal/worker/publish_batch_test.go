@@ -137,7 +137,7 @@ func TestHooksEvaluateEachPublicationOfBatch(t *testing.T) {
 	c := clusterWithHooks(t, 1)
 	a := c.Join("a", 0, 0, wamp.MsgPack)
 	c.SendAndSettle(a, `[16,1,{},"a.b",[1]]`)
-	c.Nodes[0].Workers[0].SetJudges([]*worker.InstalledHook{{Counts: new(worker.HookCounts),
+	c.Nodes[0].Workers[0].SetHooks([]*worker.InstalledHook{{Counts: new(worker.HookCounts),
 		Hook: hookFunc(func(*hook.Message) hook.Verdict {
 			seen++
 			return hook.Verdict{}
@@ -159,7 +159,7 @@ func TestCachedDecisionExpiresWithinPublishBatch(t *testing.T) {
 	c.SendAndSettle(a, `[16,2,{},"com.mine"]`)
 	c.Now += int64(11 * time.Second)
 	c.SendAndSettle(a, `[16,3,{},"com.mine"]`)
-	if s := c.Nodes[0].Workers[0].Stats(); s.Published != 2 || s.Inquiries != 2 {
-		t.Errorf("%d publications, want 2; %d auth callouts, want 2", s.Published, s.Inquiries)
+	if s := c.Nodes[0].Workers[0].Stats(); s.Published != 2 || s.Callouts != 2 {
+		t.Errorf("%d publications, want 2; %d auth callouts, want 2", s.Published, s.Callouts)
 	}
 }

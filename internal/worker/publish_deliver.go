@@ -63,12 +63,12 @@ func (w *Worker) deliverPublication(
 	w.fanout.arrival = eventstore.Arrival{}
 	w.fanout.valueOrder = valueOrder{}
 
-	if f.Flags&(wire.FlagOnceStream|wire.FlagRecordedInHistory|wire.FlagRetain|wire.FlagDated) != 0 {
+	if f.Flags&(wire.FlagOnceSequence|wire.FlagRecordedInHistory|wire.FlagRetain|wire.FlagDated) != 0 {
 		if f.Flags&wire.FlagDated != 0 {
 			reusable = false // each publication needs its own date
 			w.config.Realms.HistoryClock().Observe(w.now, f.Date)
 		}
-		if f.Flags&wire.FlagOnceStream != 0 {
+		if f.Flags&wire.FlagOnceSequence != 0 {
 			w.fanout.arrival = w.eventRecovery.store.RecordArrival(w.now, &f.Once, uint8(node))
 		}
 		if f.Flags&wire.FlagRecordedInHistory != 0 {
@@ -258,7 +258,7 @@ func (w *Worker) admitEventForSubscriber(
 	case f.Kind == wire.PublishTestament && !w.testaments.admit(at, e.ID, f):
 		return false
 	default:
-		if f.Flags&wire.FlagOnceStream != 0 {
+		if f.Flags&wire.FlagOnceSequence != 0 {
 			w.eventRecovery.recordOrdinaryDelivery(w.now, at, e.ID, f, w.fanout.arrival)
 		}
 		if flags&usesNewestFlag != 0 && w.newestSubscriptions.delay(w.now, at, e, f) {

@@ -54,26 +54,26 @@ func (v *valueOrder) admit(w *Worker, slot uint32, id uint64, f *wire.Frame, nod
 }
 
 // hasLaterRetainedEvent reports whether a subscription has begun with a retained event that follows
-// f in its x_once stream. The worker may never have seen that event live.
+// f in its publisher sequence. The worker may never have seen that event live.
 func hasLaterRetainedEvent(w *Worker, slot uint32, id uint64, f *wire.Frame) bool {
-	if f.Flags&wire.FlagOnceStream == 0 {
+	if f.Flags&wire.FlagOnceSequence == 0 {
 		return false
 	}
 	s := &w.sessions.sessions[slot]
 	e := s.realm.Retained().Of(wamp.UnsafeString(f.URI)).LatestFor(s.id, s.authID, s.authRole)
-	return e != nil && w.wasReplayed(slot, id, e.ID) && w.eventRecovery.store.FollowsInStream(e.ID, &f.Once)
+	return e != nil && w.wasReplayed(slot, id, e.ID) && w.eventRecovery.store.FollowsInSequence(e.ID, &f.Once)
 }
 
 // versionOf returns the version of a publication with retain. A retry whose publisher has already
 // retained a later value counts as older than that one. Otherwise a client that has got that value
 // in an earlier session would take the retry for news, and go back.
 func (w *Worker) versionOf(f *wire.Frame, realm *route.Realm) uint64 {
-	if f.Flags&wire.FlagOnceStream != 0 && f.Filter.Has == 0 {
+	if f.Flags&wire.FlagOnceSequence != 0 && f.Filter.Has == 0 {
 		e := realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
 
 		// A session sends its publications in order, so only another one can have a later value.
 		mayFollow := e != nil && e.Publisher != f.From.Session && e.Filter.Has == 0
-		if mayFollow && w.eventRecovery.store.FollowsInStream(e.ID, &f.Once) {
+		if mayFollow && w.eventRecovery.store.FollowsInSequence(e.ID, &f.Once) {
 			return e.Clock - 1
 		}
 	}

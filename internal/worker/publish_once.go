@@ -11,50 +11,51 @@ import (
 )
 
 const (
-	maxStreamNameBytes = 128
-	// maxContinuedStreams limits the x_once streams that one session may continue with x_after. A
-	// client needs only one.
-	maxContinuedStreams = 64
+	maxSequenceNameBytes = 128
+	// maxContinuedSequences limits the publisher sequences that one session may continue with
+	// x_after. A client needs only one.
+	maxContinuedSequences = 64
 	// maxUnverifiedClockLead is how far a receipt that its client could have forged may advance the
 	// clock of the per-topic histories beyond this node's wall clock.
 	maxUnverifiedClockLead = 7 * 24 * time.Hour
 )
 
-// publisherStreams holds a session's x_once streams, which are named sequences of publications in
-// which the router detects duplicates. A stream that the client has continued from an earlier
-// session with x_after has state and is stored. Other streams have no state, so only the most
-// recently used stream is cached.
-type publisherStreams struct {
-	lastStreamName   string
-	lastStream       *eventstore.OnceStream
-	continuedStreams map[string]*eventstore.OnceStream
-	nextRelayRequest uint64 // the request id that follows the PostgreSQL relay's last accepted publication
+// publisherSequences holds a session's publisher sequences, which are named series of
+// publications in which the router detects duplicates. A sequence that the client has continued
+// from an earlier session with x_after has state and is stored. Other sequences have no state, so
+// only the most recently used sequence is cached.
+type publisherSequences struct {
+	lastSequenceName   string
+	lastSequence       *eventstore.OnceSequence
+	continuedSequences map[string]*eventstore.OnceSequence
+	nextRelayRequest   uint64 // the request id that follows the PostgreSQL relay's last accepted publication
 }
 
-// onceStreamOf returns the stream that the options of a PUBLISH name, or the reason why they are
-// invalid.
-func (w *Worker) onceStreamOf(slot uint32, o *codec.Options) (stream *eventstore.OnceStream, reason string) {
+// onceSequenceOf returns the sequence that the options of a PUBLISH name, or the reason why they
+// are invalid.
+func (w *Worker) onceSequenceOf(slot uint32, o *codec.Options) (sequence *eventstore.OnceSequence, reason string) {
 	switch {
 	case o.Has&codec.OptOnce == 0:
 		return nil, "options.x_after requires options.x_once"
-	case len(o.Stream) == 0 || len(o.Stream) > maxStreamNameBytes || o.StreamNumber > wamp.MaxID:
+	case len(o.Sequence) == 0 || len(o.Sequence) > maxSequenceNameBytes || o.OnceNumber > wamp.MaxID:
 		return nil, "options.x_once must be [stream, n] with a random stream name of 1 to 128 bytes and n up to 2^53"
 	}
 
-	p := w.eventRecovery.onceStreamsBySlot[slot]
+	p := w.eventRecovery.onceSequencesBySlot[slot]
 	if p == nil {
-		if w.eventRecovery.onceStreamsBySlot == nil {
-			w.eventRecovery.onceStreamsBySlot = map[uint32]*publisherStreams{}
+		if w.eventRecovery.onceSequencesBySlot == nil {
+			w.eventRecovery.onceSequencesBySlot = map[uint32]*publisherSequences{}
 		}
-		p = &publisherStreams{}
-		w.eventRecovery.onceStreamsBySlot[slot] = p
+		p = &publisherSequences{}
+		w.eventRecovery.onceSequencesBySlot[slot] = p
 	}
 
-	if p.lastStreamName != string(o.Stream) {
-		p.lastStreamName = string(o.Stream)
-		p.lastStream = p.continuedStreams[p.lastStreamName]
-		if p.lastStream == nil {
-			p.lastStream = w.eventRecovery.store.NewOnceStream(w.sessions.sessions[slot].identityScope(false), o.Stream)
+	if p.lastSequenceName != string(o.Sequence) {
+		p.lastSequenceName = string(o.Sequence)
+		p.lastSequence = p.continuedSequences[p.lastSequenceName]
+		if p.lastSequence == nil {
+			p.lastSequence = w.eventRecovery.store.NewOnceSequence(w.sessions.sessions[slot].identityScope(false),
+				o.Sequence)
 		}
 	}
 
@@ -63,36 +64,36 @@ func (w *Worker) onceStreamOf(slot uint32, o *codec.Options) (stream *eventstore
 	// client would, so that counts as missing.
 	if w.sessions.ofBridge.has(slot) {
 		if o.Has&codec.OptAfter == 0 || p.applyReceipt(w, o.After) != nil {
-			p.lastStream.AssumePredecessorsElsewhere(o.StreamNumber)
+			p.lastSequence.AssumePredecessorsElsewhere(o.OnceNumber)
 		}
-		p.lastStream.RecordOwnNumber(o.StreamNumber)
-		return p.lastStream, ""
+		p.lastSequence.RecordOwnNumber(o.OnceNumber)
+		return p.lastSequence, ""
 	}
 
 	if o.Has&codec.OptAfter == 0 {
-		return p.lastStream, ""
+		return p.lastSequence, ""
 	}
-	if p.continuedStreams[p.lastStreamName] == nil && len(p.continuedStreams) >= maxContinuedStreams {
+	if p.continuedSequences[p.lastSequenceName] == nil && len(p.continuedSequences) >= maxContinuedSequences {
 		return nil, "this session has reached the limit of 64 streams with options.x_after; use one stream per client"
 	}
 	if err := p.applyReceipt(w, o.After); err != nil {
 		return nil, "options.x_after: " + err.Error() + "; publish without it"
 	}
 
-	if p.continuedStreams == nil {
-		p.continuedStreams = map[string]*eventstore.OnceStream{}
+	if p.continuedSequences == nil {
+		p.continuedSequences = map[string]*eventstore.OnceSequence{}
 	}
-	p.continuedStreams[p.lastStreamName] = p.lastStream
-	return p.lastStream, ""
+	p.continuedSequences[p.lastSequenceName] = p.lastSequence
+	return p.lastSequence, ""
 }
 
-// applyReceipt orders the next publications of p.lastStream after those that a receipt covers.
-func (p *publisherStreams) applyReceipt(w *Worker, receipt []byte) error {
-	if err := w.eventRecovery.store.ContinueOnceStream(w.now, p.lastStream, receipt); err != nil {
+// applyReceipt orders the next publications of p.lastSequence after those that a receipt covers.
+func (p *publisherSequences) applyReceipt(w *Worker, receipt []byte) error {
+	if err := w.eventRecovery.store.ContinueOnceSequence(w.now, p.lastSequence, receipt); err != nil {
 		return err
 	}
 
-	if clock := p.lastStream.HistoryClock(); clock != 0 {
+	if clock := p.lastSequence.HistoryClock(); clock != 0 {
 		if w.config.KeyIsPublic {
 			clock = min(clock, w.config.Epoch*1e3+w.now/1e3+maxUnverifiedClockLead.Microseconds())
 		}

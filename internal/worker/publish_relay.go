@@ -12,7 +12,7 @@ import (
 //
 // The relay sends a batch without waiting for responses. If a later event were delivered after a
 // refused one, the retry of the refused one would count as a duplicate.
-func (p *publisherStreams) admitFromRelay(
+func (p *publisherSequences) admitFromRelay(
 	w *Worker,
 	slot uint32,
 	m *codec.Message,
@@ -28,7 +28,7 @@ func (p *publisherStreams) admitFromRelay(
 	if original != 0 {
 		// A held copy has the id under which the histories store the event.
 		var originalFrame wire.Frame
-		p.lastStream.AssignPublicationID(w.now, &originalFrame, original)
+		p.lastSequence.AssignPublicationID(w.now, &originalFrame, original)
 		f.ID = originalFrame.ID
 		f.MarkAsHeldCopy(originalFrame.Once.N)
 	}

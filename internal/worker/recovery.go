@@ -18,7 +18,8 @@ type recoveryState struct {
 	host  storeHost
 	// the state of each resumable session, by slot; nil for other sessions
 	resumableSessions []*resumableSession
-	onceStreamsBySlot map[uint32]*publisherStreams // the x_once streams of each open session that uses them, by slot
+	// the publisher sequences of each open session that uses them, by slot
+	onceSequencesBySlot map[uint32]*publisherSequences
 
 	historyReads   historyReads
 	awaitedRetries awaitedRetries

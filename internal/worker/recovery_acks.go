@@ -55,8 +55,8 @@ type pendingAck struct {
 	// the value that ackQueues.historyConfirmationsReceived must reach; 0 if no history is involved
 	requiredHistoryConfirmations uint64
 	diskTicket                   uint64 // the publication's ticket in withheldAcks; 0 if it waits for no disk
-	stream                       *eventstore.OnceStream
-	streamSeq                    uint64
+	sequence                     *eventstore.OnceSequence
+	numberInSequence             uint64
 	nearWait                     nearWait
 
 	// syncTicket identifies the request to all other nodes to confirm the earlier publications.
@@ -138,16 +138,16 @@ func (w *Worker) acknowledgePublication(
 	request uint64,
 	f *wire.Frame,
 	to *topicMatches,
-	stream *eventstore.OnceStream,
+	sequence *eventstore.OnceSequence,
 	tooLarge bool,
 ) {
 	a := pendingAck{
-		requestOrCallID: request,
-		publicationID:   f.ID,
-		sequenceNumber:  f.Number,
-		needsReplica:    f.Flags&wire.FlagInReplayBuffer != 0 && !f.IsVolatile(),
-		stream:          stream,
-		streamSeq:       f.Once.N - 1,
+		requestOrCallID:  request,
+		publicationID:    f.ID,
+		sequenceNumber:   f.Number,
+		needsReplica:     f.Flags&wire.FlagInReplayBuffer != 0 && !f.IsVolatile(),
+		sequence:         sequence,
+		numberInSequence: f.Once.N - 1,
 	}
 
 	if f.Flags&wire.FlagRecordedInHistory != 0 {
@@ -159,7 +159,7 @@ func (w *Worker) acknowledgePublication(
 
 	// Other WAMP libraries reject a PUBLISHED that has details.
 	s := &w.sessions.sessions[slot]
-	if stream != nil || s.wampRoles.PublisherFeatures&wamp.FeaturePublishedDetails != 0 {
+	if sequence != nil || s.wampRoles.PublisherFeatures&wamp.FeaturePublishedDetails != 0 {
 		a.notRecorded = w.notRecordedReason(f, to, s.realm, tooLarge)
 	}
 
@@ -282,15 +282,15 @@ func (w *Worker) pauseForAcks(q *ackQueue) {
 // signReceipt returns the receipt of an x_once publication, and nil for other acknowledgements. It
 // is valid until the next call of a method of the event store.
 func (aq *ackQueues) signReceipt(store *eventstore.Store, a *pendingAck) []byte {
-	if a.stream == nil {
+	if a.sequence == nil {
 		return nil
 	}
-	return store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber, aq.historyClock)
+	return store.SignReceipt(a.sequence, a.numberInSequence, a.sequenceNumber, aq.historyClock)
 }
 
 // popBatch removes and returns the first acknowledgement, which must be ready, and the following
 // ones that can share a receipt with it. All carry the receipt of the last one, which covers the
-// earlier publications of its stream, so the order holds even if the connection breaks within the
+// earlier publications of its sequence, so the order holds even if the connection breaks within the
 // batch. The result is valid until the next push.
 func (q *ackQueue) popBatch(isReady func(*pendingAck) bool) []pendingAck {
 	list := q.list
@@ -298,7 +298,7 @@ func (q *ackQueue) popBatch(isReady func(*pendingAck) bool) []pendingAck {
 	for ; n < len(list); n++ {
 		previous := &list[n-1]
 		a := &list[n]
-		if a.stream == nil || a.stream != previous.stream || a.streamSeq <= previous.streamSeq ||
+		if a.sequence == nil || a.sequence != previous.sequence || a.numberInSequence <= previous.numberInSequence ||
 			a.sequenceNumber < previous.sequenceNumber || !isReady(a) {
 			break
 		}
@@ -326,7 +326,7 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck, receipt []byte) {
 			w.closeCall(c)
 			w.send(slot, at, true)
 		}
-	case a.stream != nil || a.notRecorded != "":
+	case a.sequence != nil || a.notRecorded != "":
 		w.arena = codec.AppendPublishedWithDetails(w.arena, s, a.requestOrCallID, a.publicationID, receipt,
 			a.notRecorded)
 		w.send(slot, at, true)

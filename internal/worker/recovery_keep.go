@@ -161,8 +161,8 @@ func (w *Worker) completeSubscribe(q *waitingRequest, id uint64, barrier uint32)
 	w.addSubscriber(q, id)
 }
 
-// identityScope returns the identity to which a session's positions and streams are bound. It omits
-// the authid of an anonymous session, which changes with each login.
+// identityScope returns the identity to which a session's positions and sequences are bound. It
+// omits the authid of an anonymous session, which changes with each login.
 func (s *session) identityScope(withRole bool) string {
 	parts := []string{s.realm.Name, "", ""}
 	if s.authSource != route.AuthAnonymous {

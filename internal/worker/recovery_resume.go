@@ -189,7 +189,7 @@ func (w *Worker) admitKeptEvent(r *eventstore.SessionReader, f *wire.Frame, id u
 		r.RecordSkippedEvent()
 	case f.Flags&wire.FlagRetain != 0 && w.retainedReplays.skipsLiveEvent(r.SessionSlot, id, f):
 		r.RecordSkippedEvent()
-	case f.Flags&(wire.FlagOnceStream|wire.FlagRecordedInHistory) != 0 && r.SkipsHiddenEvent(f, id):
+	case f.Flags&(wire.FlagOnceSequence|wire.FlagRecordedInHistory) != 0 && r.SkipsHiddenEvent(f, id):
 	// The reader skips the event.
 	case w.authorization.quarantine.affects(r.SessionSlot) &&
 		w.authorization.quarantine.coversKeptEvent(r.SessionSlot, f, id):

@@ -266,8 +266,8 @@ func (k *keptStarts) start(r *eventstore.SessionReader, starts []keptStart) {
 // became kept.
 func (k *keptStarts) inheritFloors(r *eventstore.SessionReader, id uint64) {
 	x := &k.worker.eventRecovery
-	r.InheritFloors(k.worker.now, id, func(stream uint64) uint64 {
-		return x.awaitedRetries.awaitedAfter(x.store, r.SessionSlot, id, stream)
+	r.InheritFloors(k.worker.now, id, func(sequence uint64) uint64 {
+		return x.awaitedRetries.awaitedAfter(x.store, r.SessionSlot, id, sequence)
 	})
 }
 

@@ -190,7 +190,7 @@ func (w *Worker) newRetainOp(f *wire.Frame, realm *route.Realm, o *codec.Options
 		User:      w.userChargedForRetained(f.From.Session),
 	}
 
-	if f.Flags&wire.FlagOnceStream != 0 {
+	if f.Flags&wire.FlagOnceSequence != 0 {
 		if predecessors, ok := w.eventRecovery.store.PredecessorsOf(&f.Once); ok {
 			op.Predecessors = predecessors
 		}

@@ -16,23 +16,23 @@ import (
 // pendingRequiredRetain is a publication with x_retain_required that waits for the cluster loop to
 // retain it. Its frame is stored as the proposal's element.
 type pendingRequiredRetain struct {
-	suspension *suspendedSession
-	wantsAck   bool
-	stream     *eventstore.OnceStream
-	streamSeq  uint64 // the publication's number in its x_once stream
+	suspension       *suspendedSession
+	wantsAck         bool
+	sequence         *eventstore.OnceSequence
+	numberInSequence uint64 // the publication's number in its publisher sequence
 }
 
 // retainBeforeDelivery requests that the cluster loop retain f before it is delivered, and suspends
 // the session until the outcome is known.
-func (w *Worker) retainBeforeDelivery(slot uint32, m *codec.Message, f *wire.Frame, stream *eventstore.OnceStream) {
+func (w *Worker) retainBeforeDelivery(slot uint32, m *codec.Message, f *wire.Frame, sequence *eventstore.OnceSequence) {
 	s := &w.sessions.sessions[slot]
 	p := w.openProposal(s.realm, proposalKey{}, w.newRetainOp(f, s.realm, &m.Options))
 	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request})
 	p.requiredRetain = &pendingRequiredRetain{
-		suspension: &suspendedSession{conn: w.sessions.receivers[slot].conn, chargedTo: s.poolOwner()},
-		wantsAck:   m.Options.Acknowledge,
-		stream:     stream,
-		streamSeq:  m.Options.StreamNumber,
+		suspension:       &suspendedSession{conn: w.sessions.receivers[slot].conn, chargedTo: s.poolOwner()},
+		wantsAck:         m.Options.Acknowledge,
+		sequence:         sequence,
+		numberInSequence: m.Options.OnceNumber,
 	}
 
 	w.callouts.addSuspension(slot, p.requiredRetain.suspension, crossing.ForRetention)
@@ -58,8 +58,8 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 	if reached == route.NoLimit {
 		f.Filter.Sort()
 		f.SetVersion(p.op.Version)
-		if r.stream != nil {
-			r.stream.AssignPublicationID(w.now, f, r.streamSeq)
+		if r.sequence != nil {
+			r.sequence.AssignPublicationID(w.now, f, r.numberInSequence)
 		}
 
 		to := w.matchesOf(p.realm, f.URI)
@@ -77,7 +77,7 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 		w.forwardPublication(f, to, slot)
 
 		if respond && w.isSessionOpen(&q) {
-			w.acknowledgePublication(slot, q.requestID, f, to, r.stream, tooLarge)
+			w.acknowledgePublication(slot, q.requestID, f, to, r.sequence, tooLarge)
 		}
 	} else if uri, reason := retainError(reached); respond {
 		w.denyRequestByID(slot, wamp.Publish, q.requestID, f.URI, uri, reason)

@@ -66,7 +66,7 @@ func liveValue(f *wire.Frame, node route.NodeSlot) lastValue {
 		id:          f.ID,
 		publisher:   f.From.Session,
 		version:     f.KnownVersion(),
-		mayBeRetry:  f.Flags&wire.FlagOnceStream != 0,
+		mayBeRetry:  f.Flags&wire.FlagOnceSequence != 0,
 		node:        uint8(node),
 		isLive:      true,
 		isTestament: f.Kind == wire.PublishTestament,

@@ -182,7 +182,7 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	w.hooks.forgetFailures(slot)
 	w.newestSubscriptions.dropSession(slot)
 
-	delete(w.eventRecovery.onceStreamsBySlot, slot)
+	delete(w.eventRecovery.onceSequencesBySlot, slot)
 	w.eventRecovery.awaitedRetries.dropSession(slot)
 	w.dropAcks(slot)
 	w.endResumable(slot)

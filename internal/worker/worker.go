@@ -29,7 +29,7 @@ type WorkerConfig struct {
 	Epoch    int64  // Unix time in milliseconds at which Input.Now is 0; used for timestamps
 	Limits   Limits
 	Throttle *auth.Throttle   // limits failed logins, and is shared by the workers; nil: no limit
-	Judges   []*InstalledHook // the message hooks that the worker starts with
+	Hooks    []*InstalledHook // the message hooks that the worker starts with
 
 	// KeptBytes bounds the replay buffers of the node, which its workers share; 0: the default.
 	KeptBytes      int
@@ -96,7 +96,7 @@ type Stats struct {
 	NotAuthorized [auth.NumActions]uint64
 	// Denied counts the logins that were refused for a wrong identity or credential.
 	Denied     uint64
-	Inquiries  uint64 // auth callouts: calls to authenticators and authorizers
+	Callouts   uint64 // auth callouts: calls to authenticators and authorizers
 	Unanswered uint64 // auth callouts that got no usable response
 	// RechecksFailed counts the grants that could not be authorized again, because the authorizer
 	// failed.
@@ -351,7 +351,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.callData.init(w.openInvocations, &w.limits)
 	w.callData.httpCalls = newHTTPCalls(w)
 	w.callouts.httpCalls = &w.callData.httpCalls
-	w.SetJudges(c.Judges)
+	w.SetHooks(c.Hooks)
 	return w
 }
 

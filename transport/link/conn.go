@@ -84,7 +84,7 @@ func (m *Machine) buildHello(c *conn, now int64) {
 		maxProtocol:    m.cfg.VersionMax,
 		clusterName:    m.cfg.Cluster,
 		nodeName:       m.cfg.Self,
-		incarnation:    m.cfg.Life,
+		incarnation:    m.cfg.Incarnation,
 		connGeneration: m.conns.generation,
 		expectedPeer:   m.peer.reportedIncarnation,
 	}

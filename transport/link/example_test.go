@@ -12,7 +12,8 @@ func Example() {
 	random := uint64(0)
 	node := func(self, peer string) *link.Machine {
 		return link.New(link.Config{
-			Self: self, Peer: peer, Life: link.Life{Epoch: 1, Nonce: 1}, Key: []byte("secret"), Dialer: self == "a",
+			Self: self, Peer: peer, Incarnation: link.Incarnation{Epoch: 1, Nonce: 1}, Key: []byte("secret"),
+			Dialer: self == "a",
 			Nonce: func() uint64 {
 				random++
 				return random

@@ -6,18 +6,18 @@ import (
 )
 
 func TestLinkNeedsOneEndThatKnowsTheOther(t *testing.T) {
-	lifeA := testConfig("a", "b").Life
-	lifeB := testConfig("b", "a").Life
-	other := Life{Epoch: 1, Nonce: 1}
+	incarnationA := testConfig("a", "b").Incarnation
+	incarnationB := testConfig("b", "a").Incarnation
+	other := Incarnation{Epoch: 1, Nonce: 1}
 
 	for _, test := range []struct {
 		name                     string
-		expectedByA, expectedByB Life
+		expectedByA, expectedByB Incarnation
 		wantsLink                bool
 	}{
-		{"b has restarted", other, lifeA, true},
-		{"a has restarted", lifeB, other, true},
-		{"b expects nothing, like an old release", other, Life{}, true},
+		{"b has restarted", other, incarnationA, true},
+		{"a has restarted", incarnationB, other, true},
+		{"b expects nothing, like an old release", other, Incarnation{}, true},
 		{"different clusters", other, other, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -31,8 +31,8 @@ func TestLinkNeedsOneEndThatKnowsTheOther(t *testing.T) {
 				}
 			}
 
-			a.input(Input{Kind: InMember, Alive: true, Life: test.expectedByA})
-			b.input(Input{Kind: InMember, Alive: true, Life: test.expectedByB})
+			a.input(Input{Kind: InMember, Alive: true, Incarnation: test.expectedByA})
+			b.input(Input{Kind: InMember, Alive: true, Incarnation: test.expectedByB})
 			a.feed(0, 20, false)
 			s.run(int64(10 * time.Second))
 			if (b.delivered == 1) != test.wantsLink {
@@ -43,7 +43,7 @@ func TestLinkNeedsOneEndThatKnowsTheOther(t *testing.T) {
 					reports, test.wantsLink)
 			}
 
-			b.input(Input{Kind: InMember, Alive: true, Life: lifeA})
+			b.input(Input{Kind: InMember, Alive: true, Incarnation: incarnationA})
 			s.run(int64(2 * time.Second))
 			if b.delivered != 1 {
 				t.Error("the nodes do not link after SWIM has reported one of them")

@@ -41,7 +41,7 @@ func TestForgottenNoticePrecedesLaterDataOnce(t *testing.T) {
 			}
 
 			a.input(Input{Kind: InForgotten})
-			test.outage(s, func() { b.restart(Life{Epoch: 100, Nonce: 9}) })
+			test.outage(s, func() { b.restart(Incarnation{Epoch: 100, Nonce: 9}) })
 			a.input(Input{Kind: InData, Bytes: []byte("x")})
 			s.run(5e9)
 

@@ -231,7 +231,7 @@ func TestLossyResetCountsMatch(t *testing.T) {
 				s.hole = false
 			case 2:
 				if b.incarnation < 10 {
-					b.restart(Life{Epoch: b.cfg.Life.Epoch + 1})
+					b.restart(Incarnation{Epoch: b.cfg.Incarnation.Epoch + 1})
 					b.input(Input{Kind: InMember, Alive: true})
 				}
 			}

@@ -9,7 +9,7 @@ func TestOlderIncarnationLearnsOfTheNewer(t *testing.T) {
 	s.fail = t.Fatalf
 	ca := testConfig("a", "b")
 	cb := testConfig("b", "a")
-	cb.Life = Life{Epoch: 100, Nonce: 1}
+	cb.Incarnation = Incarnation{Epoch: 100, Nonce: 1}
 	a, b := s.addPair(ca, cb)
 	a.input(Input{Kind: InMember, Alive: true})
 	b.input(Input{Kind: InMember, Alive: true})
@@ -18,20 +18,20 @@ func TestOlderIncarnationLearnsOfTheNewer(t *testing.T) {
 		t.Fatalf("a is %v after the first handshake, want up", a.m.State())
 	}
 
-	b.restart(Life{Epoch: 50, Nonce: 2})
-	var outlivedBy Life
+	b.restart(Incarnation{Epoch: 50, Nonce: 2})
+	var outlivedBy Incarnation
 	b.onEffect = func(e *Effect) {
 		if e.Kind == FxOutlived {
-			outlivedBy = e.Life
+			outlivedBy = e.Incarnation
 		}
 	}
 	b.input(Input{Kind: InMember, Alive: true})
 	s.run(10e9)
-	if outlivedBy != (Life{Epoch: 100, Nonce: 1}) {
+	if outlivedBy != (Incarnation{Epoch: 100, Nonce: 1}) {
 		t.Fatalf("b learned of the incarnation %v, want its earlier one with epoch 100", outlivedBy)
 	}
 
-	b.restart(Life{Epoch: 101, Nonce: 3})
+	b.restart(Incarnation{Epoch: 101, Nonce: 3})
 	b.input(Input{Kind: InMember, Alive: true})
 	s.run(10e9)
 	expectState(t, "after b restarted with a newer incarnation", Up, a, b)

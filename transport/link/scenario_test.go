@@ -210,9 +210,9 @@ func (sc *scenario) nodeCommand(what string, n *simNode, plain []string, set map
 	case "wake":
 		n.resume()
 	case "restart":
-		n.restart(Life{Epoch: n.cfg.Life.Epoch + 1, Nonce: n.cfg.Life.Nonce})
+		n.restart(Incarnation{Epoch: n.cfg.Incarnation.Epoch + 1, Nonce: n.cfg.Incarnation.Nonce})
 	case "forget":
-		n.restart(Life{Epoch: n.cfg.Life.Epoch - 1, Nonce: n.cfg.Life.Nonce})
+		n.restart(Incarnation{Epoch: n.cfg.Incarnation.Epoch - 1, Nonce: n.cfg.Incarnation.Nonce})
 	default:
 		sc.t.Fatalf("unknown command %q", what)
 	}
@@ -265,7 +265,7 @@ func (sc *scenario) effect(n *simNode, e *Effect) {
 		sc.logf("%s: control: %s", n.name, text)
 	case FxUp:
 		sc.logf("%s: UP by %d, peer's life %d, version %d, resumed %v",
-			n.name, e.Conn, e.Life.Epoch, e.Version, e.Resumed)
+			n.name, e.Conn, e.Incarnation.Epoch, e.Version, e.Resumed)
 	case FxSuspect:
 		sc.logf("%s: SUSPECT", n.name)
 	case FxCallsFail:

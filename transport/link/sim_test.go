@@ -113,7 +113,7 @@ func seeded(seed uint64) func() uint64 { return rand.New(rand.NewPCG(seed, 1)).U
 func testConfig(self, peer string) Config {
 	return Config{
 		Self: self, Peer: peer, Cluster: "test", Key: []byte("key"), Dialer: true,
-		Life: Life{Epoch: 1, Nonce: uint64(self[0])}, Nonce: seeded(uint64(self[0])),
+		Incarnation: Incarnation{Epoch: 1, Nonce: uint64(self[0])}, Nonce: seeded(uint64(self[0])),
 	}
 }
 
@@ -367,9 +367,9 @@ func (s *sim) halfOpen() (n int) {
 }
 
 // restart simulates a crash and a new incarnation, which resets all connections and state.
-func (n *simNode) restart(incarnation Life) {
+func (n *simNode) restart(incarnation Incarnation) {
 	n.incarnation++
-	n.cfg.Life = incarnation
+	n.cfg.Incarnation = incarnation
 	n.cfg.Nonce = seeded(incarnation.Epoch<<8 | uint64(n.name[0]))
 	n.m = New(n.cfg)
 	n.waiting = nil

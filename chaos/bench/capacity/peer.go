@@ -46,7 +46,7 @@ type peer struct {
 // peer runs until ctx ends.
 func newPeer(ctx context.Context, index, peers, sessions int, seeds []string) (*peer, error) {
 	name := fmt.Sprintf("generated-%02d", index)
-	incarnation := gossip.Life{Epoch: 1, Nonce: rand.Uint64() | 1}
+	incarnation := gossip.Incarnation{Epoch: 1, Nonce: rand.Uint64() | 1}
 	p := &peer{
 		ctx:       ctx,
 		address:   "127.0.0.1:0",
@@ -55,12 +55,12 @@ func newPeer(ctx context.Context, index, peers, sessions int, seeds []string) (*
 		conns:     map[uint64]net.Conn{},
 	}
 	p.sessions = imitatedSessions{peerIndex: index, peerCount: peers}
-	p.gossipMachine = gossip.New(gossip.Config{Name: name, Life: incarnation, Rand: rand.Uint64, Told: true})
+	p.gossipMachine = gossip.New(gossip.Config{Name: name, Incarnation: incarnation, Rand: rand.Uint64, Told: true})
 	p.link = link.New(link.Config{
-		Self:  name,
-		Peer:  realNodeName,
-		Life:  link.Life(incarnation),
-		Nonce: rand.Uint64,
+		Self:        name,
+		Peer:        realNodeName,
+		Incarnation: incarnation,
+		Nonce:       rand.Uint64,
 	})
 	p.gossipDriver = machine.Driver[gossip.Input, gossip.Effect]{Step: p.gossipMachine.Step, Exec: p.execGossip}
 	p.linkDriver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.execLink}
@@ -73,7 +73,7 @@ func newPeer(ctx context.Context, index, peers, sessions int, seeds []string) (*
 	var err error
 	p.swim, err = swim.New(swim.Config{
 		Name: name, BindAddr: "127.0.0.1:0", Seeds: seeds, OnEvent: func(swim.Event) {},
-		Tags: swim.Tags{Life: swim.Life(incarnation), LinkAddr: p.address, Proto: link.ProtocolMax, Directory: "r"},
+		Tags: swim.Tags{Incarnation: incarnation, LinkAddr: p.address, Proto: link.ProtocolMax, Directory: "r"},
 	})
 	if err != nil {
 		p.disconnect()
@@ -199,7 +199,7 @@ func (p *peer) execGossip(e *gossip.Effect) {
 	case gossip.FxControl:
 		p.feedLink(link.Input{Kind: link.InControl, Bytes: e.Bytes})
 	case gossip.FxReached:
-		p.feedLink(link.Input{Kind: link.InReached, Life: link.Life(e.Life), Version: e.Version})
+		p.feedLink(link.Input{Kind: link.InReached, Incarnation: e.Incarnation, Version: e.Version})
 	}
 }
 
@@ -218,17 +218,17 @@ func (p *peer) execLink(e *link.Effect) {
 		}
 	case link.FxUp:
 		p.feedGossip(gossip.Input{
-			Kind:    gossip.InLink,
-			Name:    realNodeName,
-			Life:    gossip.Life(e.Life),
-			Version: e.Version,
-			Up:      true,
-			Resumed: e.Resumed,
+			Kind:        gossip.InLink,
+			Name:        realNodeName,
+			Incarnation: e.Incarnation,
+			Version:     e.Version,
+			Up:          true,
+			Resumed:     e.Resumed,
 		})
 	case link.FxSuspect:
 		p.feedGossip(gossip.Input{Kind: gossip.InLinkSuspect, Name: realNodeName})
 	case link.FxDown:
-		p.feedGossip(gossip.Input{Kind: gossip.InLink, Name: realNodeName, Life: gossip.Life(p.link.PeerLife())})
+		p.feedGossip(gossip.Input{Kind: gossip.InLink, Name: realNodeName, Incarnation: p.link.PeerIncarnation()})
 	case link.FxControl:
 		p.feedGossip(gossip.Input{
 			Kind:  gossip.InControl,

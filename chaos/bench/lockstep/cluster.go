@@ -128,7 +128,7 @@ func (c *Cluster) runRound(duration time.Duration) {
 // linkTotals returns the writes and bytes on all links so far.
 func (c *Cluster) linkTotals() (writes, bytes float64) {
 	for _, node := range c.world.Nodes {
-		for member := range node.Cluster().Members {
+		for member := range node.Cluster().Peers {
 			stats := member.Link().Link().Stats()
 			writes += float64(stats.Writes)
 			bytes += float64(stats.BytesOut)

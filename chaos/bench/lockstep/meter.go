@@ -59,7 +59,7 @@ func (m *meter) start() {
 func (m *meter) turn(loops []*simtest.Loop, workers int) {
 	before := cpuTime()
 	for i, loop := range loops {
-		loop.Turn()
+		loop.RunIteration()
 
 		after := cpuTime()
 		m.inLoops += after - before

@@ -59,7 +59,7 @@ func (r *run) dial(ctx context.Context, receiver bool, i int) (Session, error) {
 		}
 		w := &wampSession{BareSession: b, keepSubscriptions: r.cfg.KeptSubscriptions}
 		if r.cfg.Once {
-			w.publishOptions.OnceStream = client.NewSecret()
+			w.publishOptions.OnceSequence = client.NewSecret()
 		}
 		return w, nil
 	}

@@ -309,8 +309,9 @@ func (h *loopHandler) sendBatch(c *connection) bool {
 	return true
 }
 
-// Turn wakes each program once for all input of the iteration, and disconnects the stalled ones.
-func (h *loopHandler) Turn(now int64) (next int64, again bool) {
+// EndIteration wakes each program once for all input of the iteration, and disconnects the stalled
+// ones.
+func (h *loopHandler) EndIteration(now int64) (next int64, again bool) {
 	for _, c := range h.received {
 		select {
 		case c.inputReady <- struct{}{}:

@@ -198,7 +198,7 @@ func (h *Handover) eachItem(f itemFunc) {
 
 func (h *Handover) eachUnownedEvent(f itemFunc) {
 	var present topics.NodeSet
-	for p := range h.host.Peers {
+	for p := range h.host.PeerInfos {
 		if isStaying(p) {
 			present.Add(uint8(p.Slot))
 		}

@@ -65,7 +65,7 @@ func New(c Config, host Host) *Handover {
 
 // IncarnationOf returns a peer's incarnation.
 func IncarnationOf(p peer.Info) tables.Incarnation {
-	return tables.Incarnation{Name: p.Name, Epoch: p.Life.Epoch, Nonce: p.Life.Nonce}
+	return tables.Incarnation{Name: p.Name, Epoch: p.Incarnation.Epoch, Nonce: p.Incarnation.Nonce}
 }
 
 // ForgetPeer records that a peer's incarnation has ended.
@@ -102,7 +102,7 @@ func (h *Handover) RequestFromNextPeer() {
 // They have left out its testaments while they could reach it.
 func (h *Handover) restartAfterUnmetLoss() {
 	n := 0
-	for p := range h.host.Peers {
+	for p := range h.host.PeerInfos {
 		if !p.Alive && !p.Routed() && !p.Unrouted {
 			n++
 		}
@@ -125,7 +125,7 @@ func (h *Handover) requestNext() {
 		return
 	}
 
-	for p := range h.host.Peers {
+	for p := range h.host.PeerInfos {
 		if _, known := h.hasResponded[p.Name]; !known && p.State == gossip.Reachable {
 			h.exchangeWith(p)
 			return
@@ -170,7 +170,7 @@ func (h *Handover) finishPeerExchange(name string, ok bool) {
 	h.requestInFlight = false
 	h.host.OnProgress()
 
-	if p, known := h.host.Peer(name); !ok || !known || !p.Routed() {
+	if p, known := h.host.PeerInfo(name); !ok || !known || !p.Routed() {
 		delete(h.hasResponded, name)
 	} else if _, requested := h.hasResponded[name]; requested {
 		h.hasResponded[name] = true

@@ -33,7 +33,7 @@ func (h *Handover) StartLeaving() {
 // have. It has to be called again at retryAt, unless that is 0.
 func (h *Handover) ContinueLeaving() (isFinished bool, retryAt int64) {
 	isFinished = true
-	for p := range h.host.Peers {
+	for p := range h.host.PeerInfos {
 		if h.successors == nil || !isStaying(p) {
 			continue
 		}
@@ -77,7 +77,7 @@ func (h *Handover) CountStrandedEvents() (n int) {
 
 // ServeFetchRequest responds to a wire.RequestFetchHandoff.
 func (h *Handover) ServeFetchRequest(from string, _ []byte, respond func([]byte, bool)) {
-	p, isKnown := h.host.Peer(from)
+	p, isKnown := h.host.PeerInfo(from)
 	if !isKnown {
 		respond(nil, false)
 		return

@@ -32,7 +32,7 @@ func (h *Handover) MarkSynced(owner tables.Incarnation) {
 }
 
 func (h *Handover) inheritTestament(b *tables.HandoffItem) {
-	if p, known := h.host.Peer(b.Owner.Name); known && p.Routed() && (IncarnationOf(p) == b.Owner || h.isComplete) {
+	if p, known := h.host.PeerInfo(b.Owner.Name); known && p.Routed() && (IncarnationOf(p) == b.Owner || h.isComplete) {
 		return // the owner is running, and sends its own state
 	}
 
@@ -50,7 +50,7 @@ func (h *Handover) inheritTestament(b *tables.HandoffItem) {
 // may be unable to send their own.
 func (h *Handover) eachTestament(f func(*tables.HandoffItem)) {
 	now := h.host.Now()
-	for p := range h.host.Peers {
+	for p := range h.host.PeerInfos {
 		if isStaying(p) {
 			continue
 		}
@@ -102,7 +102,7 @@ func (h *Handover) queryAbsentNode(name string) {
 
 // ServeAbsentNodeQuery responds to a query whether the named node may still return.
 func (h *Handover) ServeAbsentNodeQuery(_ string, name []byte, respond func([]byte, bool)) {
-	switch p, known := h.host.Peer(string(name)); {
+	switch p, known := h.host.PeerInfo(string(name)); {
 	case !known || (p.State == gossip.Hidden && !p.Unrouted):
 		respond(nil, true)
 	case p.Routed() || p.State == gossip.Hidden:

@@ -78,9 +78,9 @@ func (n *fakeNode) MergeFetchedRetained(peer.Info, string) {}
 func (n *fakeNode) OnBucketFetched(string, bool)           {}
 func (n *fakeNode) OnProgress()                            {}
 func (n *fakeNode) MissingNodes() []string                 { return nil }
-func (n *fakeNode) Peers(yield func(peer.Info) bool)       { slices.Values(n.peers)(yield) }
+func (n *fakeNode) PeerInfos(yield func(peer.Info) bool)   { slices.Values(n.peers)(yield) }
 
-func (n *fakeNode) Peer(name string) (peer.Info, bool) {
+func (n *fakeNode) PeerInfo(name string) (peer.Info, bool) {
 	if i := slices.IndexFunc(n.peers, func(p peer.Info) bool { return p.Name == name }); i >= 0 {
 		return n.peers[i], true
 	}

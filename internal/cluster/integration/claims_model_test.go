@@ -87,9 +87,9 @@ func newClaimWorld(t *rapid.T, count int, seed uint64) *claimWorld {
 		}
 		n.tables = tables.New(tables.Config{NodeName: n.name, Key: []byte("k"), Realms: realms})
 		n.g = gossip.New(gossip.Config{
-			Name: n.name,
-			Life: gossip.Life{Epoch: 1, Nonce: uint64(i + 1)},
-			Rand: w.rng.Uint64,
+			Name:        n.name,
+			Incarnation: gossip.Incarnation{Epoch: 1, Nonce: uint64(i + 1)},
+			Rand:        w.rng.Uint64,
 		})
 		n.m = machine.Driver[gossip.Input, gossip.Effect]{Step: n.g.Step, Exec: n.exec}
 		w.nodes = append(w.nodes, n)
@@ -119,13 +119,13 @@ func (w *claimWorld) connect(a, b *claimNode) {
 		if l := w.links[[2]int{x[0].index, x[1].index}]; !l.up {
 			*l = claimLink{up: true}
 			self := x[1].g.Self()
-			x[0].feed(gossip.Input{Kind: gossip.InMember, Name: x[1].name, Life: self.Life, Alive: true})
+			x[0].feed(gossip.Input{Kind: gossip.InMember, Name: x[1].name, Incarnation: self.Incarnation, Alive: true})
 			x[0].feed(gossip.Input{
-				Kind:    gossip.InLink,
-				Name:    x[1].name,
-				Life:    self.Life,
-				Version: self.Version,
-				Up:      true,
+				Kind:        gossip.InLink,
+				Name:        x[1].name,
+				Incarnation: self.Incarnation,
+				Version:     self.Version,
+				Up:          true,
 			})
 		}
 	}
@@ -140,7 +140,7 @@ func (w *claimWorld) partition(a, b *claimNode, failed bool) {
 			*l = claimLink{}
 			x[0].feed(gossip.Input{Kind: gossip.InLinkSuspect, Name: x[1].name})
 			if failed {
-				x[0].feed(gossip.Input{Kind: gossip.InMember, Name: x[1].name, Life: x[1].g.Self().Life})
+				x[0].feed(gossip.Input{Kind: gossip.InMember, Name: x[1].name, Incarnation: x[1].g.Self().Incarnation})
 			}
 		}
 	}
@@ -291,12 +291,12 @@ func (n *claimNode) leave() {
 	}
 }
 
-// turn ends a loop iteration, as Cluster.Turn does.
+// turn ends a loop iteration, as Cluster.EndIteration does.
 func (n *claimNode) turn() {
 	n.feed(gossip.Input{Kind: gossip.InTick})
 	n.tables.Commit()
 	for _, e := range n.reached {
-		n.feed(gossip.Input{Kind: gossip.InSettled, Name: e.Name, Life: e.Life, Version: e.Version})
+		n.feed(gossip.Input{Kind: gossip.InSettled, Name: e.Name, Incarnation: e.Incarnation, Version: e.Version})
 	}
 	n.reached = n.reached[:0]
 	if at := n.tables.WakeAt(); at != 0 && n.w.now >= at {

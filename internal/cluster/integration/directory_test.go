@@ -124,7 +124,7 @@ func TestDirectoryPartitionLongerThanRetain(t *testing.T) {
 	w.SetPartitioned(b, true)
 	w.SetMember(b, a, false)
 	w.Advance(15 * time.Minute)
-	if s := a.Member("b").State(); s != gossip.Forgotten {
+	if s := a.Peer("b").State(); s != gossip.Purged {
 		t.Fatalf("b is %v", s)
 	}
 	if got, want := c.Take(), fmt.Sprintf("on_down[b] on_partition[[b]] -%d", id); got != want {
@@ -163,7 +163,7 @@ func TestDirectoryNewIncarnation(t *testing.T) {
 	c := w.Record(a)
 	id := w.Join(b, 0).SessionID()
 	c.Take()
-	b.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 7, Nonce: 1}})
+	b.OnMembership(swim.Event{Kind: swim.EvGhost, Incarnation: swim.Incarnation{Epoch: 7, Nonce: 1}})
 	w.Run()
 	w.SetMember(a, b, true)
 	w.Advance(5 * time.Second)

@@ -115,7 +115,7 @@ func TestOneIterationHandlesLittleOfManyInboxes(t *testing.T) {
 	w.request(collector, `[32,1,{},"readings"]`)
 
 	largestIteration := 0
-	w.AroundTurn = func(turn func()) {
+	w.AroundIteration = func(turn func()) {
 		before := len(collector.Received)
 		turn()
 		largestIteration = max(largestIteration, len(collector.Received)-before)

@@ -37,7 +37,7 @@ func largeTable(b *testing.B, n int) {
 	phase := func(name string, routed int, do func()) {
 		runtime.GC()
 		var longest time.Duration
-		w.AroundTurn = func(turn func()) {
+		w.AroundIteration = func(turn func()) {
 			start := threadTime()
 			turn()
 			longest = max(longest, threadTime()-start)
@@ -73,7 +73,7 @@ func largeTable(b *testing.B, n int) {
 		w.Advance(time.Second)
 		kill(c)
 		w.Advance(15 * time.Minute)
-		if large.Member("c") != nil {
+		if large.Peer("c") != nil {
 			b.Fatal("c was not evicted")
 		}
 	})

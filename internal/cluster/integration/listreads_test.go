@@ -275,7 +275,7 @@ func TestWaitOfJoinTakesNoExtraWrite(t *testing.T) {
 	member, _ := w.login(0)
 	w.Advance(2 * nearRoundTrip)
 	countWrites := func() uint64 {
-		return w.Nodes[0].Member("b").Link().Stats().Writes + w.Nodes[1].Member("a").Link().Stats().Writes
+		return w.Nodes[0].Peer("b").Link().Stats().Writes + w.Nodes[1].Peer("a").Link().Stats().Writes
 	}
 
 	before := countWrites()

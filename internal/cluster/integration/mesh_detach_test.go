@@ -73,7 +73,7 @@ func (p *pair) load(rate int, d time.Duration) {
 	}
 }
 
-func (p *pair) detached() int { return p.a.Member("b").Link().Stats().Detached }
+func (p *pair) detached() int { return p.a.Peer("b").Link().Stats().Detached }
 
 func (p *pair) expectAllEvents() {
 	p.T.Helper()
@@ -165,7 +165,7 @@ func TestCallsDetachLanesInBothDirections(t *testing.T) {
 		caller.Expect(wamp.Result)
 		w.Advance(500 * time.Microsecond)
 	}
-	if got := w.Nodes[0].Member("b").Link().Stats().Detached; got != 2 {
+	if got := w.Nodes[0].Peer("b").Link().Stats().Detached; got != 2 {
 		t.Errorf("%d lanes are detached", got)
 	}
 }
@@ -174,8 +174,8 @@ func TestDetachedLanesBypassTheClusterLoops(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, 14, config.LanesAlways)
 	p.load(10, time.Second)
-	out := p.a.Member("b").Link()
-	in := p.b.Member("a").Link()
+	out := p.a.Peer("b").Link()
+	in := p.b.Peer("a").Link()
 	sent, arrived := out.Stats().DataOut, in.Stats().DataIn
 	p.Loops = append(append([]*simtest.Loop{}, p.a.Loops[1:]...), p.b.Loops[1:]...) // the others no longer run
 	for worker := 1; worker < 14; worker++ {
@@ -219,7 +219,7 @@ func TestEventsSurviveFaultsOfLaneConnections(t *testing.T) {
 		}
 		p.Advance(10 * time.Second)
 		p.expectAllEvents()
-		if s := p.a.Member("b").Link().Stats(); s.Detachments < 2 || s.Faults+s.Lost > 0 {
+		if s := p.a.Peer("b").Link().Stats(); s.Detachments < 2 || s.Faults+s.Lost > 0 {
 			t.Errorf("seed %d: %+v", seed, s)
 		}
 	}
@@ -252,7 +252,7 @@ func TestDetachedFramesWaitForTheTables(t *testing.T) {
 		main.Silent = true
 		change(p).Send(codec.AppendCall(nil, simtest.Serializer, 2, nil, "t.proc", simtest.Number(1, 0)))
 		p.Advance(200 * time.Millisecond)
-		if callee.Loop.Sent != sent || p.b.Member("a").Link().Stats().Held == 0 {
+		if callee.Loop.Sent != sent || p.b.Peer("a").Link().Stats().Held == 0 {
 			t.Fatalf("the call has overtaken %s", name)
 		}
 		p.a.Loops[0].Reset(main.ID)
@@ -296,7 +296,7 @@ func TestLaneConnectionNeedsItsTicket(t *testing.T) {
 	home.Handler.Received(unrelated.ID, append(append([]byte{0, kindLaneHello, lane}, make([]byte, 16)...), 'a'))
 	home.Due = true
 	p.load(10, 6*time.Second)
-	if s := p.b.Member("a").Link().Stats(); !unrelated.Closed || s.Detachments != 2 || s.Detached != 2 {
+	if s := p.b.Peer("a").Link().Stats(); !unrelated.Closed || s.Detachments != 2 || s.Detached != 2 {
 		t.Errorf("closed: %v, link: %+v", unrelated.Closed, s)
 	}
 	p.expectAllEvents()

@@ -28,7 +28,7 @@ func TestStalledLinkBecomesSuspectAndFailsCalls(t *testing.T) {
 	callee := w.Join(b, 0)
 	callee.Send(codec.AppendRegister(nil, simtest.Serializer, 1, nil, "t.proc"))
 	w.Advance(time.Second)
-	p := a.Member("b")
+	p := a.Peer("b")
 	if p.State() != gossip.Reachable || p.Machine().State() != link.Up {
 		t.Fatalf("%v, link %v", p.State(), p.Machine().State())
 	}
@@ -136,7 +136,7 @@ func TestI2_RetransmittedEventsArriveOnce(t *testing.T) {
 		case i == events/2:
 			w.Skew["a"] = -time.Hour
 		case i%10 == 9: // send the events, and reset the connections before they are acknowledged
-			a.Loop.Turn()
+			a.Loop.RunIteration()
 			for _, c := range a.Loop.Conns {
 				if c.Remote != nil && !c.Closed {
 					a.Loop.Reset(c.ID)
@@ -150,10 +150,10 @@ func TestI2_RetransmittedEventsArriveOnce(t *testing.T) {
 		if !slices.Equal(x.Numbers, want) {
 			t.Errorf("%s got %d events of %d, or not in order", w.Nodes[i+1].Name(), len(x.Numbers), events)
 		}
-		if s := w.Nodes[i+1].Member("a").Machine().Stats(); s.Resumed < events/20 || s.Resets > 0 {
+		if s := w.Nodes[i+1].Peer("a").Machine().Stats(); s.Resumed < events/20 || s.Resets > 0 {
 			t.Errorf("%d of %d paths were resumed, and %d were reset", s.Resumed, s.Ups, s.Resets)
 		}
-		if s := w.Nodes[0].Member(w.Nodes[i+1].Name()); s.State() != gossip.Reachable {
+		if s := w.Nodes[0].Peer(w.Nodes[i+1].Name()); s.State() != gossip.Reachable {
 			t.Errorf("%s is %v", s.Info().Name, s.State())
 		}
 	}
@@ -195,8 +195,8 @@ func TestStalledNodeDoesNotCostOthersTheirEvents(t *testing.T) {
 	w.Join(2, "realm1").Must("[33,", `[32,1,{},"t"]`)
 	w.Kill(w.Nodes[2])
 	windows := func() (bytes int) {
-		for m := range w.Nodes[0].Cluster().Members {
-			bytes += m.Link().Link().WindowBytes()
+		for p := range w.Nodes[0].Cluster().Peers {
+			bytes += p.Link().Link().WindowBytes()
 		}
 		return bytes
 	}
@@ -237,7 +237,7 @@ func TestOnlyFailuresLogDiscardedFrames(t *testing.T) {
 		for i := range uint64(100) {
 			publisher.Send(codec.AppendPublish(nil, simtest.Serializer, 1+i, nil, "t.x", simtest.Number(1, 0)))
 			// events stop when b announces its exit, but other frames do not
-			if b := w.Nodes[0].Member("b").Link(); b.State() == link.Up {
+			if b := w.Nodes[0].Peer("b").Link(); b.State() == link.Up {
 				const unknownKind = 0x7f
 				w.Nodes[0].Later(0, func() { b.SendControl([]byte{1, unknownKind}) })
 				w.Run()

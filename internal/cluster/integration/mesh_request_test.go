@@ -73,7 +73,7 @@ func TestRequestTimeout(t *testing.T) {
 	w.Advance(2 * time.Second)
 	w.SetMember(w.Nodes[0], w.Nodes[2], false)
 	w.Run()
-	if p := w.Nodes[0].Member("c"); p.State() != gossip.Hidden {
+	if p := w.Nodes[0].Peer("c"); p.State() != gossip.Hidden {
 		t.Fatalf("c is %v", p.State())
 	}
 	requestAll(w, w.Nodes[0], wire.RequestPing, time.Second).expect(t, 1, 1, false)
@@ -98,7 +98,7 @@ func TestRequestFailsWhenTheLinkIsReplaced(t *testing.T) {
 	a := requestAll(w, n, wire.RequestPing, time.Hour)
 	n.Later(0, func() {
 		n.Cluster().Mesh().ResetConnections()
-		n.Member("b").Link().Restart()
+		n.Peer("b").Link().Restart()
 	})
 	w.Run()
 	a.expect(t, 0, 1, false)
@@ -118,10 +118,10 @@ func TestRequestsInFlightAreBounded(t *testing.T) {
 	refused := 0
 	n.Later(0, func() {
 		for range 100 { // these do not count
-			n.Member("b").Link().Call(wire.RequestLongPoll, nil, time.Second, func([]byte, error) {})
+			n.Peer("b").Link().Call(wire.RequestLongPoll, nil, time.Second, func([]byte, error) {})
 		}
 		for range mesh.MaxRequests + 5 {
-			n.Member("b").Link().Call(wire.RequestPing, nil, time.Second, func(_ []byte, err error) {
+			n.Peer("b").Link().Call(wire.RequestPing, nil, time.Second, func(_ []byte, err error) {
 				if err != nil {
 					refused++
 				}
@@ -144,8 +144,8 @@ func TestBackgroundRequestIsNotCountedAsData(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 1, "a", "b")
 	counts := func() [4]uint64 {
-		a := w.Nodes[0].Member("b").Link().Stats()
-		b := w.Nodes[1].Member("a").Link().Stats()
+		a := w.Nodes[0].Peer("b").Link().Stats()
+		b := w.Nodes[1].Peer("a").Link().Stats()
 		return [4]uint64{a.DataOut, a.DataIn, b.DataOut, b.DataIn}
 	}
 	before := counts()

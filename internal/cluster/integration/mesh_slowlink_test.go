@@ -94,7 +94,7 @@ func TestSlowLink(t *testing.T) {
 		}
 		w.Advance(15 * time.Second)
 
-		dropped := a.Member("b").Link().Stats().Dropped
+		dropped := a.Peer("b").Link().Stats().Dropped
 		var ok bool
 		switch {
 		case c.policy == config.PausePublishers:
@@ -104,7 +104,7 @@ func TestSlowLink(t *testing.T) {
 		default:
 			ok = published == offered && dropped > 0 && received+dropped == published
 		}
-		if !ok || a.Member("b").Link().Slow() {
+		if !ok || a.Peer("b").Link().Slow() {
 			t.Errorf("%s: %d published, %d received, %d dropped, %d gaps",
 				c.name, published, received, dropped, notices)
 		}
@@ -144,7 +144,7 @@ func TestPublishersWaitForABusyPeer(t *testing.T) {
 				}
 				w.Advance(10 * time.Millisecond)
 			}
-			return w.Nodes[0].Member("b").Link().Stats().Dropped
+			return w.Nodes[0].Peer("b").Link().Stats().Dropped
 		}
 		w.Loops = slices.DeleteFunc(w.Loops, func(l *simtest.Loop) bool { return l == subscriber.Loop })
 		if dropped := offer(c.stall); (dropped > 0) != c.losesEvent {
@@ -152,7 +152,7 @@ func TestPublishersWaitForABusyPeer(t *testing.T) {
 		}
 		var dropped []uint64
 		for range 12 {
-			subscriber.Loop.Turn()
+			subscriber.Loop.RunIteration()
 			dropped = append(dropped, offer(300*time.Millisecond))
 		}
 		w.Loops = append(w.Loops, subscriber.Loop)
@@ -219,7 +219,7 @@ func TestBurstOfManySendersExceedsTheWindowWithoutLoss(t *testing.T) {
 			}
 			w.Advance(5 * time.Second)
 		}
-		if s := w.Nodes[0].Member("b").Link().Stats(); received != senders*rounds || s.Dropped+s.Lost > 0 {
+		if s := w.Nodes[0].Peer("b").Link().Stats(); received != senders*rounds || s.Dropped+s.Lost > 0 {
 			t.Errorf("%s: %d of %d arrived, %d were dropped and %d lost",
 				c.name, received, senders*rounds, s.Dropped, s.Lost)
 		}
@@ -269,6 +269,6 @@ func TestLateSendersLoseNothingWhileOthersWaitForALink(t *testing.T) {
 	w.Advance(5 * time.Second)
 	if received != published {
 		t.Errorf("%d of %d events arrived, and %d were dropped",
-			received, published, w.Nodes[0].Member("b").Link().Stats().Dropped)
+			received, published, w.Nodes[0].Peer("b").Link().Stats().Dropped)
 	}
 }

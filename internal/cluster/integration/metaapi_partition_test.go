@@ -71,8 +71,8 @@ func TestResultsStayIncompleteDuringLongPartition(t *testing.T) {
 		return !strings.Contains(string(m.Dict), "complete")
 	}
 	w.SetPartitioned(b, true)
-	for _, state := range []gossip.PeerState{gossip.Hidden, gossip.Gone, gossip.Forgotten} {
-		for a.Member("b").State() != state {
+	for _, state := range []gossip.PeerState{gossip.Hidden, gossip.Gone, gossip.Purged} {
+		for a.Peer("b").State() != state {
 			w.Advance(10 * time.Second)
 		}
 		if complete() {

@@ -179,7 +179,7 @@ func TestRemovedUserGetsNothingThroughARelay(t *testing.T) {
 		w.stall()
 		w.forgetAfter(10 * time.Second)
 	}, wamp.ProcedureRecheckUser, accessRoutes["live events"])
-	if got := absent.Member("a").Info().Link; got != "relay" {
+	if got := absent.Peer("a").Info().Link; got != "relay" {
 		t.Errorf("the link is %q, want a relay", got)
 	}
 }

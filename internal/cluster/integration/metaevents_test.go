@@ -79,7 +79,7 @@ func TestMetaEventsAfterPartition(t *testing.T) {
 	w.Advance(simtest.IdleDetection)
 	w.SetMember(w.Nodes[0], w.Nodes[1], false)
 	w.Run()
-	if p := w.Nodes[0].Member("b"); p.State() != gossip.Hidden {
+	if p := w.Nodes[0].Peer("b"); p.State() != gossip.Hidden {
 		t.Fatalf("b is %v", p.State())
 	}
 	left.Loop.Reset(left.Conn)

@@ -173,7 +173,7 @@ func TestHTTPPublicationWaitsForOtherWorkers(t *testing.T) {
 
 	// Only the backend's loop runs, so the event stays in the mailbox of the subscriber's worker.
 	backend.Loop.Handler.Received(backend.Conn, []byte(`[16,1,{"acknowledge":true},"news"]`))
-	backend.Loop.Turn()
+	backend.Loop.RunIteration()
 	early := backend.Take()
 	w.Run()
 
@@ -525,7 +525,7 @@ func TestSuspensionDoesNotUseUpTheWaitsOfQueuedRequests(t *testing.T) {
 		`[32,3,{},"t.b"]`, `[16,4,{"exclude_me":false},"t.b",["own"]]`)
 
 	hasStalled := false
-	w.AroundTurn = func(turn func()) {
+	w.AroundIteration = func(turn func()) {
 		turn()
 		if !hasStalled && len(page.Received) > 0 {
 			hasStalled = true
@@ -576,11 +576,11 @@ func endRegistrationsAtOnce(t *testing.T, saysGoodbye bool) {
 	}
 	for range 3 {
 		owner.Loop.Due = true
-		owner.Loop.Turn()
+		owner.Loop.RunIteration()
 	}
 
 	hasSent := false
-	w.AroundTurn = func(turn func()) {
+	w.AroundIteration = func(turn func()) {
 		turn()
 		if !hasSent && len(owner.Received) == len(requests) {
 			hasSent = true

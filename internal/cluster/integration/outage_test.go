@@ -20,7 +20,7 @@ func outage(t *testing.T) (w *simtest.World, a, b *simtest.Node, pub *simtest.Cl
 	w.Advance(simtest.IdleDetection)
 	w.SetMember(a, b, false)
 	w.Run()
-	if p := a.Member("b"); p.State() != gossip.Hidden || p.Machine().State() != link.Suspect {
+	if p := a.Peer("b"); p.State() != gossip.Hidden || p.Machine().State() != link.Suspect {
 		t.Fatalf("b is %v, its link %v", p.State(), p.Machine().State())
 	}
 	return w, a, b, pub, sub
@@ -28,7 +28,10 @@ func outage(t *testing.T) (w *simtest.World, a, b *simtest.Node, pub *simtest.Cl
 
 // reportRival reports another incarnation of a node to it, so that it takes a higher epoch.
 func reportRival(n *simtest.Node) {
-	n.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: n.Life().Epoch, Nonce: 99}})
+	n.OnMembership(swim.Event{
+		Kind:        swim.EvGhost,
+		Incarnation: swim.Incarnation{Epoch: n.Incarnation().Epoch, Nonce: 99},
+	})
 }
 
 // The link's delivery guarantee holds although membership has declared the peer dead.
@@ -53,7 +56,7 @@ func TestOutageWithinTheWindowLosesNoEvent(t *testing.T) {
 	if got := sub.Sent - before; got != 6 {
 		t.Errorf("%d events of 6", got)
 	}
-	if p := a.Member("b"); p.Lingers() || p.State() != gossip.Reachable {
+	if p := a.Peer("b"); p.Lingers() || p.State() != gossip.Reachable {
 		t.Errorf("b is %v, lingers %v", p.State(), p.Lingers())
 	}
 }
@@ -66,7 +69,7 @@ func TestOutageBeyondTheWindowIsCounted(t *testing.T) {
 	before := sub.Sent
 	pub.PublishOne()
 	w.Advance(31 * time.Second)
-	p := a.Member("b")
+	p := a.Peer("b")
 	lost, out := p.Machine().Stats().Lost, p.Machine().Stats().DataOut
 	if lost == 0 {
 		t.Error("what was given up is not counted")
@@ -91,8 +94,8 @@ func TestOutageBeyondTheWindowIsCounted(t *testing.T) {
 func TestNoEventsForForgottenPeer(t *testing.T) {
 	t.Parallel()
 	w, a, _, pub, _ := outage(t)
-	p := a.Member("b")
-	for p.State() != gossip.Forgotten {
+	p := a.Peer("b")
+	for p.State() != gossip.Purged {
 		w.Advance(time.Minute)
 		if w.Now > int64(time.Hour) {
 			t.Fatalf("b is still %v", p.State())
@@ -123,7 +126,7 @@ func TestOutageBehindRejectingFirewall(t *testing.T) {
 			w.Restore(b)
 			w.SetMember(a, b, true)
 			w.Advance(10 * time.Second)
-			got, lost := sub.Sent-before, int(a.Member("b").Machine().Stats().LostKinds[link.LostEvent])
+			got, lost := sub.Sent-before, int(a.Peer("b").Machine().Stats().LostKinds[link.LostEvent])
 			if got != want || got+lost != 5 {
 				t.Errorf("member is alive: %v; of 5 events every %v, %d arrive and %d are counted as lost",
 					alive, interval, got, lost)
@@ -138,19 +141,19 @@ func TestEventsDuringPeersNewIncarnation(t *testing.T) {
 	t.Parallel()
 	w, a, b, pub, sub := simtest.NewLinkedPair(t, nil)
 	before := sub.Sent
-	first := b.Life()
+	first := b.Incarnation()
 	reportRival(b)
 	sent := 0
-	for p := a.Member("b"); sent < 1000 && (p.Info().Life == first || p.State() != gossip.Reachable); sent++ {
+	for p := a.Peer("b"); sent < 1000 && (p.Info().Incarnation == first || p.State() != gossip.Reachable); sent++ {
 		pub.Loop.Handler.Received(pub.Conn,
 			codec.AppendPublish(nil, simtest.Serializer, 1, nil, "t.x", simtest.Number(1, 0)))
 		for _, l := range w.Loops {
-			l.Turn()
+			l.RunIteration()
 		}
 		w.Now += int64(100 * time.Microsecond)
 	}
 	w.Advance(time.Second)
-	lost := a.Member("b").Machine().Stats().LostKinds[link.LostEvent] + sub.Worker().Stats().EventsQuarantined
+	lost := a.Peer("b").Machine().Stats().LostKinds[link.LostEvent] + sub.Worker().Stats().EventsQuarantined
 	if got := sub.Sent - before; got+int(lost) != sent || sent < 3 {
 		t.Errorf("%d events of %d have come, %d were lost", got, sent, lost)
 	}

@@ -17,7 +17,7 @@ import (
 
 // routes returns how many topics a node routes to node b.
 func routes(a *simtest.Node) (n int) {
-	p := a.Member("b")
+	p := a.Peer("b")
 	for _, r := range a.Realms().All() {
 		for e := range r.Cell.Load().Broker.All {
 			if e.Nodes.Has(p.Slot()) {
@@ -29,7 +29,7 @@ func routes(a *simtest.Node) (n int) {
 }
 
 func routesTopic(a *simtest.Node, topic string) bool {
-	p := a.Member("b")
+	p := a.Peer("b")
 	e := a.Realm("realm1").Broker.Get(topics.Key{Topic: topic})
 	return e != nil && e.Nodes.Has(p.Slot())
 }
@@ -54,7 +54,7 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 	if n := routes(a); n != uris {
 		t.Fatalf("%d topics are routed", n)
 	}
-	p := a.Member("b")
+	p := a.Peer("b")
 	first := b.Realm("realm1").Broker.Get(topics.Key{Topic: "t.0"}).ID
 
 	w.Isolated["b"] = true
@@ -111,7 +111,7 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 		t.Errorf("b is %v, lingers %v", p.State(), p.Lingers())
 	}
 	w.Advance(10 * time.Minute)
-	if n := routes(a); n != 0 || p.Kept() != 0 || p.State() != gossip.Forgotten ||
+	if n := routes(a); n != 0 || p.Kept() != 0 || p.State() != gossip.Purged ||
 		len(a.Cluster().Gossip().Parts()) != 0 {
 		t.Errorf("%d topics are routed to b, which is %v; %d kept, parts %v",
 			n, p.State(), p.Kept(), a.Cluster().Gossip().Parts())
@@ -144,7 +144,7 @@ func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
 			if before == want {
 				return
 			}
-			loop.Turn()
+			loop.RunIteration()
 			now := routes(a)
 			if d := max(now-before, before-now); d > 2*cluster.MaxSweep {
 				t.Fatalf("%s: %d elements in one turn", what, d)
@@ -154,7 +154,7 @@ func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
 				w.Now += int64(time.Millisecond)
 				for _, l := range w.Loops {
 					if l != loop {
-						l.Turn()
+						l.RunIteration()
 					}
 				}
 			}

@@ -154,7 +154,7 @@ func (w *lateWorld) overloadLink() (feed *sender, viewer *simtest.Tenant) {
 	return feed, viewer
 }
 
-func (w *lateWorld) isLate(name string) bool { return w.Nodes[0].Member(name).Link().IsLate() }
+func (w *lateWorld) isLate(name string) bool { return w.Nodes[0].Peer(name).Link().IsLate() }
 
 func forPolicies(t *testing.T, test func(t *testing.T, w *lateWorld, policy config.SlowLinkPolicy)) {
 	t.Parallel()
@@ -171,7 +171,7 @@ func TestLatePeerPacesAFeedOnlyUnderWait(t *testing.T) {
 		w.widen()
 
 		waits := policy == config.PausePublishers
-		dropped := int(w.Nodes[0].Member("c").Link().Stats().Dropped)
+		dropped := int(w.Nodes[0].Peer("c").Link().Stats().Dropped)
 		if (feed.pausedSteps > 0) != waits {
 			t.Errorf("the feed was paused in %d steps", feed.pausedSteps)
 		}

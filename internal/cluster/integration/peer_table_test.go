@@ -27,7 +27,7 @@ func TestSlotsOfDepartedNodesAreReused(t *testing.T) {
 		w.SetMember(a, n, true)
 		w.SetMember(n, a, true)
 		w.Advance(100 * time.Millisecond)
-		if p := a.Member(n.Name()); p == nil || p.State() != gossip.Reachable {
+		if p := a.Peer(n.Name()); p == nil || p.State() != gossip.Reachable {
 			t.Fatalf("node %d is not reachable", i)
 		}
 		pub := w.Join(n, 0)
@@ -85,7 +85,7 @@ func TestStatusListsMemberWithoutLink(t *testing.T) {
 	w.Isolated["b"] = true
 	w.SetMember(a, b, true)
 	w.Advance(time.Second)
-	p := a.Member("b")
+	p := a.Peer("b")
 	if s := a.Sample().Status().Members[0]; s.State != "hidden" || s.Link != "none" {
 		t.Errorf("it is %s, its link %s", s.State, s.Link)
 	}

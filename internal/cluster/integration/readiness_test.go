@@ -82,7 +82,7 @@ func TestReadinessDoesNotWaitForStalledTables(t *testing.T) {
 	if took := time.Duration(w.Now - begin); took > 2*swim.AloneAfter || a.Readiness().Reason != cluster.ReasonPartial {
 		t.Errorf("%v after b has fallen silent it serves clients: %q", took, a.Readiness().Reason)
 	}
-	if s := a.Member("c").State(); s != gossip.Reachable {
+	if s := a.Peer("c").State(); s != gossip.Reachable {
 		t.Errorf("c is %v", s)
 	}
 }
@@ -102,7 +102,7 @@ func TestRestartedNodeIsReadyOnlyWhenEveryPeerListsIt(t *testing.T) {
 	w.SetMember(uninformed, old, false)
 	w.Advance(time.Second)
 
-	w.Configure = func(c *simnode.Config) { c.Life.Epoch = 2 }
+	w.Configure = func(c *simnode.Config) { c.Incarnation.Epoch = 2 }
 	restarted := w.Start("a", 1)
 	w.Restore(restarted)
 	w.SetMember(restarted, informed, true)
@@ -133,7 +133,7 @@ func TestRestartedNodeLinksWithPeerThatSWIMNeverInforms(t *testing.T) {
 	w.SetMember(uninformed, old, false)
 	w.Advance(time.Second)
 
-	w.Configure = func(c *simnode.Config) { c.Life.Epoch = 2 }
+	w.Configure = func(c *simnode.Config) { c.Incarnation.Epoch = 2 }
 	restarted := w.Start("a", 1)
 	w.Restore(restarted)
 	w.SetMember(restarted, uninformed, true)

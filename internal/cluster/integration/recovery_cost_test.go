@@ -100,7 +100,7 @@ func TestOverloadedNodeKeepsItsNewLinks(t *testing.T) {
 	w.Latency = 20 * time.Millisecond
 	w.StartCluster(1, "a", "b")
 	w.Advance(200 * time.Millisecond)
-	if w.Nodes[0].Member("b").Link().Link().CallsInFlight() || w.Nodes[1].Member("a").Link().Link().CallsInFlight() {
+	if w.Nodes[0].Peer("b").Link().Link().CallsInFlight() || w.Nodes[1].Peer("a").Link().Link().CallsInFlight() {
 		t.Error("the new link has calls in flight, although no client has made one")
 	}
 	before := measureLinks(w)

@@ -30,7 +30,7 @@ func peerKnowsAllSessions(w *simtest.World) bool {
 func TestLoginAndSubscriptionShareOneWriteOnBusyNode(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 1, "a", "b")
-	link := w.Nodes[0].Member("b").Link()
+	link := w.Nodes[0].Peer("b").Link()
 	loadPages(w, 100)
 	before := link.Stats().Writes
 	loadPages(w, 100)

@@ -50,7 +50,7 @@ func isolate(w *simtest.World, b *simtest.Node, d time.Duration, meanwhile func(
 	up := func() bool {
 		for _, n := range w.Nodes {
 			if n != b &&
-				(n.Member(b.Name()).Machine().State() != link.Up || b.Member(n.Name()).Machine().State() != link.Up) {
+				(n.Peer(b.Name()).Machine().State() != link.Up || b.Peer(n.Name()).Machine().State() != link.Up) {
 				return false
 			}
 		}
@@ -127,7 +127,7 @@ func TestP5_I2_PartitionHealsDespiteClockSkew(t *testing.T) {
 				if n == o {
 					continue
 				}
-				p := n.Member(o.Name())
+				p := n.Peer(o.Name())
 				for i := range 40 {
 					topic := fmt.Sprint("t.", i)
 					e := n.Realm("realm1").Broker.Get(topics.Key{Topic: topic})
@@ -268,7 +268,7 @@ func TestFramesAreNotHeldAfterNewIncarnation(t *testing.T) {
 	}
 	w.Advance(time.Second)
 	for _, n := range []*simtest.Node{a, b} {
-		n.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 7, Nonce: 1}})
+		n.OnMembership(swim.Event{Kind: swim.EvGhost, Incarnation: swim.Incarnation{Epoch: 7, Nonce: 1}})
 		w.Run()
 		w.SetMember(a, b, true)
 		w.SetMember(b, a, true)

@@ -166,7 +166,7 @@ func TestStoreDoesNotCoverARunThatDidNotWriteTheBans(t *testing.T) {
 			w.change = change
 			w.start("a")
 			banned, _ := w.ban("a")
-			previousEpoch := w.node("a").Life().Epoch
+			previousEpoch := w.node("a").Incarnation().Epoch
 
 			w.stop("a")
 			w.change = func(c *simnode.Config) { c.PreviousEpoch = previousEpoch }

@@ -191,13 +191,13 @@ func TestDeployOfDisposableNodesLeavesNothingUnconfirmed(t *testing.T) {
 
 	b := w.Start("b", 1)
 	e := swim.Event{
-		Kind:     swim.EvMember,
-		Name:     "b",
-		Life:     swim.Life(b.Life()),
-		Alive:    true,
-		Addr:     liveSeed.Addr,
-		LinkAddr: "b",
-		Traits:   b.Tags().Traits,
+		Kind:        swim.EvMember,
+		Name:        "b",
+		Incarnation: b.Incarnation(),
+		Alive:       true,
+		Addr:        liveSeed.Addr,
+		LinkAddr:    "b",
+		Traits:      b.Tags().Traits,
 	}
 	w.a.OnMembership(e)
 	w.SetMember(b, w.a, true)

@@ -49,7 +49,7 @@ func newDurableWorld(t *testing.T, names ...string) *durableWorld {
 	w.Skew = map[string]time.Duration{}
 	w.Configure = func(c *simnode.Config) {
 		name := c.Name
-		c.Life = gossip.Life{Epoch: uint64(len(w.Nodes) + 1), Nonce: 1}
+		c.Incarnation = gossip.Incarnation{Epoch: uint64(len(w.Nodes) + 1), Nonce: 1}
 		c.Realms = []string{"realm1", "tenant.*"}
 		c.Durable = true
 		c.Storage = w.disks[name]

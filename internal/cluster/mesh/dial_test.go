@@ -18,9 +18,10 @@ func TestDialAlternatesTLSAndQUIC(t *testing.T) {
 		Encryption:   ConfiguredCertificates,
 		NewRelaySeed: func() uint64 { return 1 },
 		NewLinkConfig: func(peer string) link.Config {
-			return link.Config{Self: "n1", Peer: peer, Life: link.Life{Epoch: 1, Nonce: 1}, Nonce: func() uint64 {
-				return 1
-			}, Dialer: true}
+			return link.Config{Self: "n1", Peer: peer, Incarnation: link.Incarnation{Epoch: 1, Nonce: 1},
+				Nonce: func() uint64 {
+					return 1
+				}, Dialer: true}
 		},
 	})
 	p := m.Add("n2", 1, vacantHandler{})

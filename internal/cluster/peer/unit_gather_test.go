@@ -20,9 +20,9 @@ type fakeSet struct {
 	expire  func()        // times out the request to "silent"
 }
 
-func (s *fakeSet) Peers(yield func(peer.Info) bool) { slices.Values(s.peers)(yield) }
+func (s *fakeSet) PeerInfos(yield func(peer.Info) bool) { slices.Values(s.peers)(yield) }
 
-func (s *fakeSet) Peer(name string) (peer.Info, bool) {
+func (s *fakeSet) PeerInfo(name string) (peer.Info, bool) {
 	if i := slices.IndexFunc(s.peers, func(p peer.Info) bool { return p.Name == name }); i >= 0 && name != "never met" {
 		return s.peers[i], true
 	}
@@ -64,7 +64,7 @@ func TestGatherReportsIncompleteResults(t *testing.T) {
 		{peer.Info{Name: "missing", State: gossip.Hidden}, "a", false},
 		{peer.Info{Name: "never met", State: gossip.Hidden}, "a", false},
 		{peer.Info{Name: "not awaited", State: gossip.Gone}, "a", true},
-		{peer.Info{Name: "shut down", State: gossip.Buried, Alive: true}, "a", true},
+		{peer.Info{Name: "shut down", State: gossip.Tombstoned, Alive: true}, "a", true},
 		{peer.Info{Name: "unselected", State: gossip.Hidden, Alive: true}, "a", true},
 	} {
 		t.Run(c.other.Name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func (s *Store) hasCapacityToClear(k Key, templated bool) bool {
 // store.
 func (s *Store) preservesEmptyTopic(t *Topic) bool {
 	if t.bounds().clearedAt == 0 {
-		return len(t.dropSummary.droppedStreams) > 0
+		return len(t.dropSummary.droppedSequences) > 0
 	}
 
 	// A topic outside the eviction groups is synced, or is charged to the pool already.

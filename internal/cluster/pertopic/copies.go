@@ -102,7 +102,7 @@ func (h *Histories) countUnderReplicated(absentNodes []string) (n int) {
 		lacksSecondDisk: true,
 		lacksSecondNode: len(absentNodes) > 0,
 		lacksSecondZone: slices.ContainsFunc(absentNodes, func(name string) bool {
-			p, isKnown := h.host.Peer(name)
+			p, isKnown := h.host.PeerInfo(name)
 			return isKnown && !placement.SameZone(p.Zone, h.nodes.local.Zone)
 		}),
 	}

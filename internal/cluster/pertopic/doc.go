@@ -40,7 +40,8 @@
 //     durable, so the events that only it had are lost without a notice.
 //  6. A cleared event does not return, and a retry is not recorded as a second event. Exceptions:
 //     every copy of the clear's record is lost, unreachable or past its retention, the retry is
-//     beyond droppedStreamRetention or maxDroppedStreams, or a budget has evicted the whole topic.
+//     beyond droppedSequenceRetention or maxDroppedSequences, or a budget has evicted the whole
+//     topic.
 //  7. A lost copy is made again, if some node has capacity for it. Exception: an evicted copy
 //     returns only to a node with memory to spare.
 //  8. One wrong wall clock does not expire the events of the other nodes. That node may delete its
@@ -150,9 +151,9 @@
 // max_age.
 //
 // A retry has the key of its original, which identifies it while the original is stored.
-// Afterwards, the log remembers the last dropped publication of each x_once stream, within
-// droppedStreamRetention and maxDroppedStreams (marks.go). It gives that up early only if a budget
-// evicts the whole topic.
+// Afterwards, the log remembers the last dropped publication of each publisher sequence, within
+// droppedSequenceRetention and maxDroppedSequences (marks.go). It gives that up early only if a
+// budget evicts the whole topic.
 //
 // Checked by TestClearDeletesOnAllNodesAndDisks, TestClearSeparatesEventsWhateverTheClocks,
 // TestRetryOfAnEvictedOrExpiredEventIsNotRecorded, checkNoneRemoved and checkTimestamps.

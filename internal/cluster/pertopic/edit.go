@@ -16,8 +16,8 @@ type logEditor struct {
 	// the topic. Neither can tell a retry from a new event yet, so only the largest possible limits
 	// apply.
 	isPartial bool
-	// isRead makes all dropped streams of other copies count, so that the result does not depend on
-	// the reading node's clock.
+	// isRead makes all dropped sequences of other copies count, so that the result does not depend
+	// on the reading node's clock.
 	isRead bool
 	// defersDeletions is set while events are merged into a topic with the option disks; see
 	// ChangeListener.EventSuperseded.
@@ -88,11 +88,11 @@ func (e logEditor) mergeDropSummary(other *dropSummary) {
 		m.byteLimit = other.byteLimit
 	}
 
-	for _, s := range other.droppedStreams {
+	for _, s := range other.droppedSequences {
 		e.renewIfMisdated(&s)
 		if s.expiresAt < e.wallMillis && !e.isRead { // it still identifies the retries from before a jump of the clock
 			e.dropLateRetries(s, s.expiresAt)
-		} else if m.addDroppedStream(s) {
+		} else if m.addDroppedSequence(s) {
 			e.dropLateRetries(s, math.MaxInt64)
 		}
 	}
@@ -101,8 +101,8 @@ func (e logEditor) mergeDropSummary(other *dropSummary) {
 // renewIfMisdated renews an expired entry whose publication is recent by the ordering clock. A node
 // with a slow wall clock has created such an entry.
 func (e logEditor) renewIfMisdated(s *lastDroppedPublication) {
-	if s.expiresAt < e.wallMillis && !hasExpired(s.timestamp-e.clockLead, droppedStreamRetention, e.wallMillis) {
-		s.expiresAt = e.wallMillis + droppedStreamRetention.Milliseconds()
+	if s.expiresAt < e.wallMillis && !hasExpired(s.timestamp-e.clockLead, droppedSequenceRetention, e.wallMillis) {
+		s.expiresAt = e.wallMillis + droppedSequenceRetention.Milliseconds()
 	}
 }
 
@@ -114,7 +114,7 @@ func (e logEditor) add(r wire.HistoryRecord) {
 		e.breakTie(i, r)
 		return
 	}
-	if s := e.dropSummary.droppedStreamCovering(r); s != nil {
+	if s := e.dropSummary.droppedSequenceCovering(r); s != nil {
 		e.reportIfMaybeOriginal(r, *s)
 		e.reportRejection(r)
 		return
@@ -176,7 +176,7 @@ func (e logEditor) breakTie(i int, r wire.HistoryRecord) {
 func (e logEditor) dropLateRetries(s lastDroppedPublication, untilMillis int64) {
 	isRetry := func(r wire.HistoryRecord) bool { return s.coversRecord(r) && publishedAt(r) <= untilMillis }
 	for i := range e.records {
-		if r := &e.records[i]; r.Key.Stream == s.Stream && isRetry(*r) {
+		if r := &e.records[i]; r.Key.Sequence == s.Sequence && isRetry(*r) {
 			for _, retry := range e.removeIf(isRetry) {
 				e.reportIfMaybeOriginal(retry, s)
 			}
@@ -237,8 +237,8 @@ func (e logEditor) trimAt(i int) {
 	}
 
 	e.removeAt(i)
-	if r.Key.Stream != 0 {
-		m.addDroppedStream(lastDroppedPublicationOf(r, e.dropTimeOf(r)))
+	if r.Key.Sequence != 0 {
+		m.addDroppedSequence(lastDroppedPublicationOf(r, e.dropTimeOf(r)))
 	}
 }
 
@@ -247,7 +247,7 @@ func (e logEditor) evictOldest() {
 	r := e.records[0]
 	e.markEvicted(r.Stamp)
 	e.removeAt(0)
-	e.markStreamDropped(r)
+	e.markSequenceDropped(r)
 }
 
 func (e logEditor) markEvicted(timestamp int64) {
@@ -259,14 +259,14 @@ func (e logEditor) markEvicted(timestamp int64) {
 // only this copy, so that a node with a wrong clock cannot erase the other copies.
 func (e logEditor) removeExpired() {
 	if m := e.dropSummary; m != nil {
-		for i := range m.droppedStreams {
-			e.renewIfMisdated(&m.droppedStreams[i])
+		for i := range m.droppedSequences {
+			e.renewIfMisdated(&m.droppedSequences[i])
 		}
-		m.droppedStreams = slices.DeleteFunc(m.droppedStreams, func(s lastDroppedPublication) bool {
+		m.droppedSequences = slices.DeleteFunc(m.droppedSequences, func(s lastDroppedPublication) bool {
 			return s.expiresAt < e.wallMillis
 		})
-		if len(m.droppedStreams) == 0 {
-			m.droppedStreams = nil
+		if len(m.droppedSequences) == 0 {
+			m.droppedSequences = nil
 		}
 
 		if clearHasExpired(m.clearedAt, e.limits, e.wallMillis) {
@@ -287,26 +287,26 @@ func (e logEditor) removeExpired() {
 // dropIf drops the matching events, and remembers them so that their retries are discarded.
 func (e logEditor) dropIf(drop func(wire.HistoryRecord) bool) {
 	for _, r := range e.removeIf(drop) {
-		e.markStreamDropped(r)
+		e.markSequenceDropped(r)
 	}
 }
 
-// markStreamDropped records that the x_once publication r was dropped. The entry does not cover the
-// stream's earlier publications that the log still has. Their timestamps are later than that of r
-// if a slow clock has stamped r.
-func (e logEditor) markStreamDropped(r wire.HistoryRecord) {
-	if r.Key.Stream == 0 {
+// markSequenceDropped records that the x_once publication r was dropped. The entry does not cover
+// the sequence's earlier publications that the log still has. Their timestamps are later than that
+// of r if a slow clock has stamped r.
+func (e logEditor) markSequenceDropped(r wire.HistoryRecord) {
+	if r.Key.Sequence == 0 {
 		return
 	}
 
 	s := lastDroppedPublicationOf(r, e.dropTimeOf(r))
 	for i := range e.records {
-		if x := &e.records[i]; x.Key.Stream == s.Stream && x.Key.N < s.N {
+		if x := &e.records[i]; x.Key.Sequence == s.Sequence && x.Key.N < s.N {
 			s.timestamp = max(s.timestamp, x.Stamp)
 		}
 	}
 
-	e.ensureDropSummary().addDroppedStream(s)
+	e.ensureDropSummary().addDroppedSequence(s)
 }
 
 // dropTimeOf returns the wall-clock time at which r has just been dropped. The node's own time is

@@ -17,7 +17,7 @@ import (
 //	the sender's clock, then for each section: realm, topic, limits (events, bytes, age in ms), records, optionally dropSummary
 //	a record: ordering timestamp, wall clock, frame
 //	dropSummary, as a binary value: lastTrimmed (timestamp, id), eventLimit, byteLimit, evictedUpToTimestamp, clearedAt,
-//	    and for each dropped stream: stream, n, timestamp, expiresAt
+//	    and for each dropped sequence: sequence, n, timestamp, expiresAt
 //
 // A push has any number of sections. Its response has one without records for each topic of which
 // the receiver has evicted a new event at once (declined.go). A read request has one section
@@ -78,8 +78,8 @@ func appendSection(dst []byte, s topicSection) []byte {
 func appendDropSummary(dst []byte, m *dropSummary) []byte {
 	dst = appendNumbers(dst, uint64(m.lastTrimmed.timestamp), m.lastTrimmed.id, uint64(m.eventLimit),
 		uint64(m.byteLimit), uint64(m.evictedUpToTimestamp), uint64(m.clearedAt))
-	for _, s := range m.droppedStreams {
-		dst = appendNumbers(dst, s.Stream, s.N, uint64(s.timestamp), uint64(max(s.expiresAt, 0)))
+	for _, s := range m.droppedSequences {
+		dst = appendNumbers(dst, s.Sequence, s.N, uint64(s.timestamp), uint64(max(s.expiresAt, 0)))
 	}
 	return dst
 }
@@ -101,9 +101,9 @@ func parseDropSummary(b []byte) (m *dropSummary, ok bool) {
 		clearedAt:            int64(r.ReadUint(maxTimestamp)),
 	}}
 
-	for len(r.Unread) > 0 && !r.HasFailed && len(m.droppedStreams) < maxDroppedStreams {
-		key := wire.PublicationKey{Stream: r.ReadUint(math.MaxUint64), N: r.ReadUint(math.MaxUint64)}
-		m.droppedStreams = append(m.droppedStreams,
+	for len(r.Unread) > 0 && !r.HasFailed && len(m.droppedSequences) < maxDroppedSequences {
+		key := wire.PublicationKey{Sequence: r.ReadUint(math.MaxUint64), N: r.ReadUint(math.MaxUint64)}
+		m.droppedSequences = append(m.droppedSequences,
 			lastDroppedPublication{key, int64(r.ReadUint(maxTimestamp)), int64(r.ReadUint(maxTimestamp))})
 	}
 	return m, !r.HasFailed && len(r.Unread) == 0

@@ -42,7 +42,7 @@ type Host interface {
 	ClocksAgree() bool
 	// KnowsPeerClocks reports whether that median includes the clock of every connected peer.
 	KnowsPeerClocks() bool
-	// Incarnation returns the epoch of this node's gossip.Life.
+	// Incarnation returns the epoch of this node's gossip.Incarnation.
 	Incarnation() uint64
 	// NoSeedHasResponded reports whether none of the node's configured seed nodes has responded
 	// yet.

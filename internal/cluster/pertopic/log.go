@@ -56,15 +56,15 @@ func (l *eventLog) exceeds(limits route.TopicLimits) bool {
 }
 
 // firstInReadOrder returns the index of the event that a reader gets first. That is the oldest
-// event, or the one with the lowest number in its x_once stream (see sortOnceStreamEvents).
+// event, or the one with the lowest number in its publisher sequence (see sortOnceSequenceEvents).
 func (l *eventLog) firstInReadOrder() (first int) {
 	lowest := l.records[0].Key
-	if lowest.Stream == 0 {
+	if lowest.Sequence == 0 {
 		return 0
 	}
 
 	for i := range l.records {
-		if k := l.records[i].Key; k.Stream == lowest.Stream && k.N < lowest.N {
+		if k := l.records[i].Key; k.Sequence == lowest.Sequence && k.N < lowest.N {
 			first = i
 			lowest = k
 		}

@@ -12,10 +12,10 @@ import (
 
 const (
 	// To deduplicate retries of events that it has removed, a log stores the last removed
-	// publication of each x_once stream. It does so for droppedStreamRetention, and for at most
-	// maxDroppedStreams streams.
-	droppedStreamRetention = 10 * time.Minute
-	maxDroppedStreams      = 256
+	// publication of each publisher sequence. It does so for droppedSequenceRetention, and for at
+	// most maxDroppedSequences sequences.
+	droppedSequenceRetention = 10 * time.Minute
+	maxDroppedSequences      = 256
 	// dropTimeToleranceMillis allows for the time that a retry needs to reach a replica, and for
 	// differences between clocks.
 	dropTimeToleranceMillis = 1000
@@ -52,9 +52,9 @@ func (p logPosition) hash() uint64 {
 // dropSummary describes the events that a log has dropped.
 type dropSummary struct {
 	Bounds
-	droppedStreams []lastDroppedPublication // the latest dropped publication of each x_once stream
-	// the ChangeListener has yet to be notified of a change of droppedStreams
-	streamsHaveChanged bool
+	droppedSequences []lastDroppedPublication // the latest dropped publication of each publisher sequence
+	// the ChangeListener has yet to be notified of a change of droppedSequences
+	sequencesHaveChanged bool
 }
 
 // Bounds record which events of a topic were dropped because of its limits, evicted or cleared.
@@ -114,7 +114,7 @@ func (b Bounds) truncation() wire.HistoryTruncation {
 	return c
 }
 
-// lastDroppedPublication identifies the latest publication of an x_once stream that a log has
+// lastDroppedPublication identifies the latest publication of a publisher sequence that a log has
 // dropped.
 type lastDroppedPublication struct {
 	wire.PublicationKey
@@ -123,86 +123,86 @@ type lastDroppedPublication struct {
 }
 
 func lastDroppedPublicationOf(r wire.HistoryRecord, wallMillis int64) lastDroppedPublication {
-	return lastDroppedPublication{r.Key, r.Stamp, wallMillis + droppedStreamRetention.Milliseconds()}
+	return lastDroppedPublication{r.Key, r.Stamp, wallMillis + droppedSequenceRetention.Milliseconds()}
 }
 
 // coversRecord reports whether r is a late retry of the dropped publication, or of an earlier one
-// in its stream.
+// in its sequence.
 func (p lastDroppedPublication) coversRecord(r wire.HistoryRecord) bool {
-	return r.Key.Stream == p.Stream && r.Key.N <= p.N && r.Stamp > p.timestamp
+	return r.Key.Sequence == p.Sequence && r.Key.N <= p.N && r.Stamp > p.timestamp
 }
 
 // provesRetry reports whether r, which p covers, is certainly a retry. An earlier publication that
 // was recorded before the drop can also be an original, if a slow clock has stamped the dropped
 // one.
 func (p lastDroppedPublication) provesRetry(r wire.HistoryRecord) bool {
-	droppedAt := p.expiresAt - droppedStreamRetention.Milliseconds()
+	droppedAt := p.expiresAt - droppedSequenceRetention.Milliseconds()
 	return r.Key.N == p.N || publishedAt(r) >= droppedAt-dropTimeToleranceMillis
 }
 
-// droppedStreamCovering returns the entry of d that covers r, or nil. d may be nil.
-func (d *dropSummary) droppedStreamCovering(r wire.HistoryRecord) *lastDroppedPublication {
-	if d == nil || r.Key.Stream == 0 {
+// droppedSequenceCovering returns the entry of d that covers r, or nil. d may be nil.
+func (d *dropSummary) droppedSequenceCovering(r wire.HistoryRecord) *lastDroppedPublication {
+	if d == nil || r.Key.Sequence == 0 {
 		return nil
 	}
-	for i := range d.droppedStreams {
-		if s := &d.droppedStreams[i]; s.Stream == r.Key.Stream && s.coversRecord(r) {
+	for i := range d.droppedSequences {
+		if s := &d.droppedSequences[i]; s.Sequence == r.Key.Sequence && s.coversRecord(r) {
 			return s
 		}
 	}
 	return nil
 }
 
-// addDroppedStream adds or replaces the entry of a stream. It returns false if d already has a
+// addDroppedSequence adds or replaces the entry of a sequence. It returns false if d already has a
 // later one, or is full of newer entries.
-func (d *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
-	i := slices.IndexFunc(d.droppedStreams, func(x lastDroppedPublication) bool { return x.Stream == s.Stream })
+func (d *dropSummary) addDroppedSequence(s lastDroppedPublication) bool {
+	i := slices.IndexFunc(d.droppedSequences, func(x lastDroppedPublication) bool { return x.Sequence == s.Sequence })
 	switch {
 	case i >= 0:
 		// The entry that covers more retries stays: the one with the higher number, and then the
 		// one with the earlier timestamp.
-		if x := d.droppedStreams[i]; s.N < x.N || (s.N == x.N && s.timestamp >= x.timestamp) {
+		if x := d.droppedSequences[i]; s.N < x.N || (s.N == x.N && s.timestamp >= x.timestamp) {
 			return false
 		}
-	case len(d.droppedStreams) < maxDroppedStreams:
-		i = len(d.droppedStreams)
-		d.droppedStreams = append(d.droppedStreams, s)
+	case len(d.droppedSequences) < maxDroppedSequences:
+		i = len(d.droppedSequences)
+		d.droppedSequences = append(d.droppedSequences, s)
 	default:
-		oldest := slices.MinFunc(d.droppedStreams, func(a, b lastDroppedPublication) int {
+		oldest := slices.MinFunc(d.droppedSequences, func(a, b lastDroppedPublication) int {
 			return cmp.Compare(a.timestamp, b.timestamp)
 		})
 		if oldest.timestamp >= s.timestamp {
 			return false
 		}
-		i = slices.Index(d.droppedStreams, oldest)
+		i = slices.Index(d.droppedSequences, oldest)
 	}
 
-	d.droppedStreams[i] = s
-	d.streamsHaveChanged = true
+	d.droppedSequences[i] = s
+	d.sequencesHaveChanged = true
 	return true
 }
 
 // lastDroppedKeys returns the value of wire.HistoryTruncation.LastDropped. d may be nil.
 func (d *dropSummary) lastDroppedKeys() *[]wire.PublicationKey {
-	if d == nil || len(d.droppedStreams) == 0 {
+	if d == nil || len(d.droppedSequences) == 0 {
 		return nil
 	}
 
-	keys := make([]wire.PublicationKey, len(d.droppedStreams))
-	for i, s := range d.droppedStreams {
+	keys := make([]wire.PublicationKey, len(d.droppedSequences))
+	for i, s := range d.droppedSequences {
 		keys[i] = s.PublicationKey
 	}
 	return &keys
 }
 
-// droppedStreamsDigest returns a hash of the dropped x_once streams in d, which may be nil. It is 0
-// if there are none.
-func (d *dropSummary) droppedStreamsDigest() (digest uint64) {
+// droppedSequencesDigest returns a hash of the dropped publisher sequences in d, which may be nil.
+// It is 0 if there are none.
+func (d *dropSummary) droppedSequencesDigest() (digest uint64) {
 	if d == nil {
 		return 0
 	}
-	for _, s := range d.droppedStreams {
-		digest += topics.Prefers(s.Stream, s.N)
+	for _, s := range d.droppedSequences {
+		digest += topics.Prefers(s.Sequence, s.N)
 	}
 	return digest
 }
@@ -212,5 +212,5 @@ func (d *dropSummary) memoryBytes() int {
 	if d == nil {
 		return 0
 	}
-	return dropSummaryOverheadBytes + cap(d.droppedStreams)*lastDroppedPublicationBytes
+	return dropSummaryOverheadBytes + cap(d.droppedSequences)*lastDroppedPublicationBytes
 }

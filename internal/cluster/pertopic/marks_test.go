@@ -75,21 +75,21 @@ func TestOnlyEqualOrLargerLimitsDeleteOnOtherNodes(t *testing.T) {
 	}
 }
 
-func TestSpentStreamsAreBounded(t *testing.T) {
+func TestSpentSequencesAreBounded(t *testing.T) {
 	e := newEditor(route.TopicLimits{Events: 1, Bytes: 100})
-	for i := range 2 * maxDroppedStreams {
+	for i := range 2 * maxDroppedSequences {
 		r := record(i+1, 1)
-		r.Key.Stream = uint64(i + 1)
+		r.Key.Sequence = uint64(i + 1)
 		e.merge(nil, []wire.HistoryRecord{r})
 	}
-	if len(e.dropSummary.droppedStreams) != maxDroppedStreams ||
-		e.dropSummary.droppedStreamCovering(wire.HistoryRecord{
+	if len(e.dropSummary.droppedSequences) != maxDroppedSequences ||
+		e.dropSummary.droppedSequenceCovering(wire.HistoryRecord{
 			Stamp: 1000,
-			Key:   wire.PublicationKey{Stream: 2*maxDroppedStreams - 1, N: 1},
+			Key:   wire.PublicationKey{Sequence: 2*maxDroppedSequences - 1, N: 1},
 		}) == nil {
-		t.Errorf("the log remembers %d streams, or not the latest", len(e.dropSummary.droppedStreams))
+		t.Errorf("the log remembers %d streams, or not the latest", len(e.dropSummary.droppedSequences))
 	}
-	e.wallMillis += droppedStreamRetention.Milliseconds() + 1
+	e.wallMillis += droppedSequenceRetention.Milliseconds() + 1
 	e.removeExpired()
 	if e.dropSummary.memoryBytes() != dropSummaryOverheadBytes {
 		t.Errorf("the marks still take %d bytes", e.dropSummary.memoryBytes())

@@ -11,10 +11,10 @@ import (
 )
 
 // A new replica may already have a topic's log, for example from its disk. So a node first offers
-// the log's digest, and hands over only the logs that differ. dropSummary.droppedStreams has a
+// the log's digest, and hands over only the logs that differ. dropSummary.droppedSequences has a
 // separate digest, because it expires.
 //
-//	request:  the sender's clock, then for each topic: realm, topic, digest, digest of the dropped streams
+//	request:  the sender's clock, then for each topic: realm, topic, digest, digest of the dropped sequences
 //	response: the sender's clock, and a string with one byte for each topic
 
 // The values of the bytes in the response to an offer. Each specifies what the receiver needs of
@@ -55,7 +55,7 @@ func (h *Histories) sendOffers(k *replica, set *backlogSet) {
 			body = msgp.AppendString(body, t.realm.name)
 			body = msgp.AppendString(body, t.name)
 			body = msgp.AppendUint64(body, t.digest())
-			body = msgp.AppendUint64(body, t.dropSummary.droppedStreamsDigest())
+			body = msgp.AppendUint64(body, t.dropSummary.droppedSequencesDigest())
 		}
 
 		b.addInFlight(p, len(body))
@@ -118,7 +118,7 @@ func (h *Histories) serveOffer(body []byte, adjust func(k Key, wanted byte) byte
 		k := Key{wamp.UnsafeString(r.ReadText()), wamp.UnsafeString(r.ReadText())}
 		t := h.store.Get(k)
 		digest := r.ReadUint(math.MaxUint64)
-		droppedStreamsDigest := r.ReadUint(math.MaxUint64)
+		droppedSequencesDigest := r.ReadUint(math.MaxUint64)
 
 		if t != nil {
 			h.updateReplicas(t, true)
@@ -127,7 +127,7 @@ func (h *Histories) serveOffer(body []byte, adjust func(k Key, wanted byte) byte
 		switch {
 		case t == nil || t.role != roleReplica || t.digest() != digest:
 			wanted = append(wanted, adjust(k, wantAllEvents))
-		case droppedStreamsDigest != 0 && droppedStreamsDigest != t.dropSummary.droppedStreamsDigest():
+		case droppedSequencesDigest != 0 && droppedSequencesDigest != t.dropSummary.droppedSequencesDigest():
 			wanted = append(wanted, adjust(k, wantDropSummaryOnly))
 		default:
 			wanted = append(wanted, adjust(k, wantNoEvents))

@@ -7,15 +7,15 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-// sortOnceStreamEvents sorts the events of each x_once stream by their numbers, by moving each late
-// event before the stream's events with higher numbers. All other events stay in order, so a query
-// with after_publication can miss only a moved event.
+// sortOnceSequenceEvents sorts the events of each publisher sequence by their numbers, by moving
+// each late event before the sequence's events with higher numbers. All other events stay in order,
+// so a query with after_publication can miss only a moved event.
 //
 // The timestamps alone can give the wrong order after a failover. A crashed node may have
 // replicated an event but not the preceding one, whose retry then gets a later timestamp. The
 // publisher's next node may also have a clock that is slightly behind.
-func sortOnceStreamEvents(records []wire.HistoryRecord) {
-	if onceStreamEventsAreSorted(records) {
+func sortOnceSequenceEvents(records []wire.HistoryRecord) {
+	if onceSequenceEventsAreSorted(records) {
 		return
 	}
 
@@ -25,19 +25,19 @@ func sortOnceStreamEvents(records []wire.HistoryRecord) {
 	}
 
 	all := make([]placed, len(records))
-	inOrder := map[uint64][]placed{} // for each x_once stream, its records that are already in order
+	inOrder := map[uint64][]placed{} // for each publisher sequence, its records that are already in order
 	for i, r := range records {
 		all[i] = placed{r, i}
-		if r.Key.Stream == 0 {
+		if r.Key.Sequence == 0 {
 			continue
 		}
 
-		earlier := inOrder[r.Key.Stream]
+		earlier := inOrder[r.Key.Sequence]
 		next, _ := slices.BinarySearchFunc(earlier, r.Key.N, func(p placed, n uint64) int {
 			return cmp.Compare(p.Key.N, n)
 		})
 		if next == len(earlier) {
-			inOrder[r.Key.Stream] = append(earlier, all[i])
+			inOrder[r.Key.Sequence] = append(earlier, all[i])
 			continue
 		}
 
@@ -53,16 +53,16 @@ func sortOnceStreamEvents(records []wire.HistoryRecord) {
 	}
 }
 
-func onceStreamEventsAreSorted(records []wire.HistoryRecord) bool {
+func onceSequenceEventsAreSorted(records []wire.HistoryRecord) bool {
 	latest := map[uint64]uint64{}
 	for _, r := range records {
-		if r.Key.Stream == 0 {
+		if r.Key.Sequence == 0 {
 			continue
 		}
-		if r.Key.N < latest[r.Key.Stream] {
+		if r.Key.N < latest[r.Key.Sequence] {
 			return false
 		}
-		latest[r.Key.Stream] = r.Key.N
+		latest[r.Key.Sequence] = r.Key.N
 	}
 	return true
 }

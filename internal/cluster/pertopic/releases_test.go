@@ -18,8 +18,8 @@ func relayedRecord(n, original int, users string) wire.HistoryRecord {
 	r := record(n, 0)
 	list := bytes.Fields([]byte(users))
 	f := wire.Frame{
-		Kind: wire.Publish, Flags: wire.FlagOnceStream, ID: r.ID, Serializer: wamp.JSON,
-		Once:   wire.OnceStreamPosition{Stream: r.Key.Stream, N: r.Key.N},
+		Kind: wire.Publish, Flags: wire.FlagOnceSequence, ID: r.ID, Serializer: wamp.JSON,
+		Once:   wire.OnceSequencePosition{Sequence: r.Key.Sequence, N: r.Key.N},
 		Filter: topics.Filter{Has: topics.HasExcludeAuthID, ExcludeAuthID: list, EligibleAuthID: list},
 	}
 	if original != 0 {

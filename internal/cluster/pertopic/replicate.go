@@ -34,7 +34,7 @@ const (
 // Peer is an incarnation that can be a replica of topics.
 type Peer struct {
 	Name        string
-	Incarnation gossip.Life
+	Incarnation gossip.Incarnation
 	Zone        string // "" if the peer has no zone
 	// Suspect is true while the link to the peer is silent or broken. The peer remains a replica,
 	// but is sent no requests.
@@ -263,8 +263,8 @@ func (h *Histories) nextPush(k *replica, b *topicBacklog) (body []byte, p *pushR
 
 // dropSummaryToSend returns the dropSummary to send to k along with the given records of t, or nil.
 // A handover sends all of it, and so does a node that will delete its copy. Otherwise new events
-// need only the bounds, and the entries of two kinds of x_once streams: their own, and those with
-// an event that was dropped before it could be sent.
+// need only the bounds, and the entries of two kinds of publisher sequences: their own, and those
+// with an event that was dropped before it could be sent.
 func (h *Histories) dropSummaryToSend(
 	k *replica,
 	b *topicBacklog,
@@ -285,14 +285,14 @@ func (h *Histories) dropSummaryToSend(
 
 	m := &dropSummary{Bounds: all.Bounds}
 	unsentSince := b.unsentSince[t]
-	for _, s := range all.droppedStreams {
-		isOfStream := func(r wire.HistoryRecord) bool { return r.Key.Stream == s.Stream }
-		if s.timestamp >= unsentSince || slices.ContainsFunc(records, isOfStream) {
-			m.droppedStreams = append(m.droppedStreams, s)
+	for _, s := range all.droppedSequences {
+		isOfSequence := func(r wire.HistoryRecord) bool { return r.Key.Sequence == s.Sequence }
+		if s.timestamp >= unsentSince || slices.ContainsFunc(records, isOfSequence) {
+			m.droppedSequences = append(m.droppedSequences, s)
 		}
 	}
 
-	if len(records)+len(m.droppedStreams) == 0 {
+	if len(records)+len(m.droppedSequences) == 0 {
 		return nil
 	}
 	return m

@@ -17,14 +17,14 @@ const (
 	hour = 3_600_000
 )
 
-// attempt returns the record of publication n of a stream, which a node has stamped some
+// attempt returns the record of publication n of a sequence, which a node has stamped some
 // milliseconds after noon.
-func attempt(millis int64, stream, n uint64, bytes int) wire.HistoryRecord {
+func attempt(millis int64, sequence, n uint64, bytes int) wire.HistoryRecord {
 	return wire.HistoryRecord{
 		Stamp: (noon + millis) * 1e3,
 		At:    noon + millis,
-		ID:    stream*1000 + n,
-		Key:   wire.PublicationKey{Stream: stream, N: n},
+		ID:    sequence*1000 + n,
+		Key:   wire.PublicationKey{Sequence: sequence, N: n},
 		Frame: strings.Repeat("x", bytes),
 	}
 }
@@ -60,7 +60,7 @@ func hasPublication(records []wire.HistoryRecord, r wire.HistoryRecord) bool {
 
 func describe(records []wire.HistoryRecord) (text string) {
 	for _, r := range records {
-		text += fmt.Sprintf("%c%d@%d ", 'a'+rune(r.Key.Stream), r.Key.N, r.Stamp/1e3-noon)
+		text += fmt.Sprintf("%c%d@%d ", 'a'+rune(r.Key.Sequence), r.Key.N, r.Stamp/1e3-noon)
 	}
 	return text
 }
@@ -99,7 +99,7 @@ func (o *outcomes) check(t *testing.T, attempts []wire.HistoryRecord, limits rou
 }
 
 // TestNoPlacementOfRetriesLosesAnEventSilently places every sequence of up to five attempts of two
-// streams on three replicas in every way.
+// sequences on three replicas in every way.
 func TestNoPlacementOfRetriesLosesAnEventSilently(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -158,7 +158,7 @@ func TestRetriedBurstsLoseNoEventSilently(t *testing.T) {
 				}
 			}
 			var attempts []wire.HistoryRecord
-			var latest [4]uint64 // stream 0 has no x_once
+			var latest [4]uint64 // sequence 0 has no x_once
 			for range 2 + random.IntN(8) {
 				s := uint64(random.IntN(4))
 				node := random.IntN(4)
@@ -356,7 +356,7 @@ func TestRetryOfAnEventThatANodeWithASlowClockHasDroppedIsNotRecorded(t *testing
 		}
 		e.wallMillis += hour
 		e.removeExpired()
-		if len(e.dropSummary.droppedStreams) > 0 {
+		if len(e.dropSummary.droppedSequences) > 0 {
 			t.Error("the record of the drop does not expire")
 		}
 	}

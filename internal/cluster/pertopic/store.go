@@ -178,7 +178,7 @@ func (s *Store) evictFrom(wallMillis int64, t *Topic) {
 		}
 
 		if len(e.records) == 0 && e.dropSummary.clearedAt == 0 {
-			e.dropSummary.droppedStreams = nil
+			e.dropSummary.droppedSequences = nil
 		}
 	})
 }
@@ -217,8 +217,8 @@ func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
 		// There is no listener to notify.
 	case m == nil && wasStored:
 		s.changeListener.BoundsRemoved(t.Key(), false)
-	case m != nil && (m.Bounds != before || m.streamsHaveChanged):
-		m.streamsHaveChanged = false
+	case m != nil && (m.Bounds != before || m.sequencesHaveChanged):
+		m.sequencesHaveChanged = false
 		s.changeListener.BoundsChanged(t.Key())
 	}
 

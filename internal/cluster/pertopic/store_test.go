@@ -27,7 +27,7 @@ func record(n, bytes int) wire.HistoryRecord {
 	return wire.HistoryRecord{
 		Stamp: int64(n),
 		ID:    uint64(n),
-		Key:   wire.PublicationKey{Stream: 1, N: uint64(n)},
+		Key:   wire.PublicationKey{Sequence: 1, N: uint64(n)},
 		Frame: strings.Repeat("x", bytes),
 	}
 }
@@ -53,10 +53,10 @@ func TestCopiesMergeToTheNewestEventsInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestRetryIsRecognizedByItsStreamAndNumber(t *testing.T) {
+func TestRetryIsRecognizedByItsSequenceAndNumber(t *testing.T) {
 	s := Store{BudgetBytes: 1 << 20}
-	eve := wire.PublicationKey{Stream: 1, N: 99}
-	ann := wire.PublicationKey{Stream: 2, N: 2}
+	eve := wire.PublicationKey{Sequence: 1, N: 99}
+	ann := wire.PublicationKey{Sequence: 2, N: 2}
 	forged := wire.HistoryRecord{Stamp: 1, ID: 7, Key: eve}
 	original := wire.HistoryRecord{Stamp: 2, ID: 7, Key: ann}
 	retry := wire.HistoryRecord{Stamp: 3, ID: 8, Key: ann}
@@ -207,14 +207,14 @@ func (*pair) IsServing() bool                           { return true }
 func (p *pair) OnCaughtUp()                             {}
 func (p *pair) MissingNodes() []string                  { return nil }
 
-func (p *pair) Peers(yield func(peer.Info) bool) {
-	info, _ := p.Peer(p.other.name)
+func (p *pair) PeerInfos(yield func(peer.Info) bool) {
+	info, _ := p.PeerInfo(p.other.name)
 	yield(info)
 }
 
-func (p *pair) Peer(name string) (peer.Info, bool) {
+func (p *pair) PeerInfo(name string) (peer.Info, bool) {
 	if p.hasLostPeer {
-		return peer.Info{Name: name, State: gossip.Buried}, true
+		return peer.Info{Name: name, State: gossip.Tombstoned}, true
 	}
 	return peer.Info{Name: name, State: gossip.Reachable, IsEstablished: true}, true
 }
@@ -392,8 +392,8 @@ func FuzzRequests(f *testing.F) {
 	r := wire.HistoryRecord{Stamp: 1, ID: 1, Frame: string(publication(nil, "t", 1, []byte("[1]")))}
 	f.Add(appendSection(appendClock(nil, 1), topicSection{Key{"tenant", "t"}, fifty, []wire.HistoryRecord{r, r}, nil}))
 	m := &dropSummary{
-		Bounds:         Bounds{logPosition{1, 0}, 50, 1 << 20, 1, 1},
-		droppedStreams: []lastDroppedPublication{lastDroppedPublicationOf(record(1, 0), 1)},
+		Bounds:           Bounds{logPosition{1, 0}, 50, 1 << 20, 1, 1},
+		droppedSequences: []lastDroppedPublication{lastDroppedPublicationOf(record(1, 0), 1)},
 	}
 	f.Add(appendSection(appendClock(nil, 1), topicSection{Key{"tenant", "t"}, fifty, []wire.HistoryRecord{r}, m}))
 	f.Add(appendSection(appendClock(nil, maxTimestamp), topicSection{Key: Key{"other", "t"}}))

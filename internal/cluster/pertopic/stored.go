@@ -113,7 +113,8 @@ func (h *Histories) SnapshotBounds(selectRealm func(string) bool) iter.Seq2[Key,
 	for _, t := range h.store.topicList {
 		if m := t.dropSummary; m != nil && selectRealm(t.realm.name) {
 			keys = append(keys, t.Key())
-			summaries = append(summaries, dropSummary{Bounds: m.Bounds, droppedStreams: slices.Clone(m.droppedStreams)})
+			summaries = append(summaries,
+				dropSummary{Bounds: m.Bounds, droppedSequences: slices.Clone(m.droppedSequences)})
 		}
 	}
 
@@ -194,8 +195,8 @@ func (h *Histories) RestoreEvent(realm string, r wire.HistoryRecord, expired fun
 
 	wallMillis := h.host.WallMillis()
 	// Leave a recently expired event to the next scan, which remembers it for its retries.
-	if h.Startup.isStarting() && r.Key.Stream != 0 {
-		wallMillis -= droppedStreamRetention.Milliseconds()
+	if h.Startup.isStarting() && r.Key.Sequence != 0 {
+		wallMillis -= droppedSequenceRetention.Milliseconds()
 	}
 
 	if expired(k, r) || IsExpired(r, entry.TopicLimits, wallMillis) {

@@ -36,8 +36,8 @@ func (t *Topic) nextExpiryAt() int64 {
 	switch m := t.dropSummary; {
 	case len(t.records) > 0:
 		return publishedAt(t.records[0]) + t.limits.MaxAge.Milliseconds() + 1
-	case m != nil && len(m.droppedStreams) > 0:
-		return m.droppedStreams[0].expiresAt
+	case m != nil && len(m.droppedSequences) > 0:
+		return m.droppedSequences[0].expiresAt
 	}
 	return 0
 }

@@ -65,5 +65,5 @@ func (e logEditor) reduceToWindow() {
 
 	e.removeExpired()
 	e.applyReleases()
-	sortOnceStreamEvents(e.records)
+	sortOnceSequenceEvents(e.records)
 }

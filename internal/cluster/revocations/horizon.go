@@ -15,7 +15,7 @@ const clockCheckInterval = int64(time.Second)
 
 // peerHorizon records what this node and a peer know of each other's horizon.
 type peerHorizon struct {
-	incarnation gossip.Life        // the peer's incarnation in the last completed swap
+	incarnation gossip.Incarnation // the peer's incarnation in the last completed swap
 	shared      revocation.Horizon // the earliest times of the two horizons in that swap
 	// offered is the last horizon from the peer that was earlier than this node's, or nil.
 	offered *revocation.Horizon
@@ -33,7 +33,7 @@ func (r *Replica) ExtendHorizon(h revocation.Horizon) {
 	r.horizon = r.horizon.Earliest(h)
 	r.host.PublishHorizon(r.horizon)
 
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		if r.needsHorizonSwap(p) {
 			r.scheduleExchange(uint8(p.Slot), r.host.Now()+exchangeDelay)
 		}
@@ -53,7 +53,7 @@ func (r *Replica) limitHorizonToPresent(now int64) {
 func (r *Replica) needsHorizonSwap(p peer.Info) bool {
 	s := &r.peers[p.Slot].horizon
 	hasNewOffer := s.offered != nil && !s.shared.Includes(*s.offered)
-	return s.incarnation != p.Life || !s.shared.Includes(r.horizon) || hasNewOffer
+	return s.incarnation != p.Incarnation || !s.shared.Includes(r.horizon) || hasNewOffer
 }
 
 // exchange swaps the differing revocations with a peer, and the horizons if necessary. It fetches
@@ -77,7 +77,7 @@ func (r *Replica) exchange(p peer.Info, done func(ok bool)) {
 		r.compareDigests(p, func(ok bool) {
 			if ok {
 				s := &r.peers[p.Slot].horizon
-				s.incarnation = p.Life
+				s.incarnation = p.Incarnation
 				s.shared = sent.Earliest(theirs)
 			}
 			if ok && r.droppedCount == droppedBefore {
@@ -101,7 +101,7 @@ func horizonInResponse(response []byte, err error) (h revocation.Horizon, ok boo
 // exchange of its own, because only the node that starts one knows when it is complete.
 func (r *Replica) serveHorizonSwap(from string, body []byte, respond func([]byte, bool)) {
 	theirs, ok := revocation.ParseHorizon(body)
-	if p, isKnown := r.host.Peer(from); ok && isKnown && !r.horizon.Includes(theirs) {
+	if p, isKnown := r.host.PeerInfo(from); ok && isKnown && !r.horizon.Includes(theirs) {
 		r.peers[p.Slot].horizon.offered = &theirs
 		r.scheduleExchange(uint8(p.Slot), max(r.host.Now(), 1))
 	}

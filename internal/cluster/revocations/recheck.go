@@ -81,15 +81,15 @@ func (r *Replica) maintainRechecks(now int64) {
 	}
 
 	absent := slices.Clone(r.host.MissingNodes())
-	for p := range r.host.Peers { // a node that is presumed dead may be running behind a firewall
-		if p.Unrouted && p.State != gossip.Buried && r.set.HasUserRechecks() && !slices.Contains(absent, p.Name) {
+	for p := range r.host.PeerInfos { // a node that is presumed dead may be running behind a firewall
+		if p.Unrouted && p.State != gossip.Tombstoned && r.set.HasUserRechecks() && !slices.Contains(absent, p.Name) {
 			absent = append(absent, p.Name)
 		}
 	}
 
 	var entries []revocation.Entry
 	for _, name := range absent {
-		if p, isKnown := r.host.Peer(name); isKnown && p.Unrouted && now-p.HiddenAt < longAbsence {
+		if p, isKnown := r.host.PeerInfo(name); isKnown && p.Unrouted && now-p.HiddenAt < longAbsence {
 			continue
 		}
 		k := revocation.Key{Kind: revocation.RecheckNode, ID: name}

@@ -112,7 +112,7 @@ func (r *Replica) IsSynced() bool { return r.isServing || r.IsRefreshed() }
 // node does, until EndRefresh.
 func (r *Replica) BeginRefresh() {
 	r.isRefreshing = true
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		r.peers[p.Slot].exchange.Reset()
 		r.MarkPeerReachable(uint8(p.Slot))
 	}
@@ -150,7 +150,7 @@ func (r *Replica) Tick(now int64) {
 	}
 
 	r.nextExchangeAt = 0
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		switch s := &r.peers[p.Slot]; {
 		case s.exchange.IsInFlight(): // finishExchange schedules the next exchange
 			continue
@@ -208,7 +208,7 @@ func (r *Replica) scheduleAllExchanges() {
 
 	now := r.host.Now()
 	r.nextMaintenanceAt = machine.EarlierDeadline(r.nextMaintenanceAt, now+maintenanceInterval)
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		r.scheduleExchange(uint8(p.Slot), now+exchangeDelay)
 	}
 }

@@ -24,7 +24,7 @@ func (r *Replica) Verify(done func(obstacles []safety.Finding)) {
 		done(obstacles)
 	})
 
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		if !p.Routed() {
 			continue
 		}

@@ -77,7 +77,7 @@ func (r *Roll) MissingNodes() []string {
 
 // peerInfo returns the state of a peer. One that membership has not reported counts as hidden.
 func (r *Roll) peerInfo(name string) peer.Info {
-	if p, known := r.host.Peer(name); known {
+	if p, known := r.host.PeerInfo(name); known {
 		return p
 	}
 	return peer.Info{Name: name, State: gossip.Hidden, Link: "none"}
@@ -92,7 +92,7 @@ func (r *Roll) isAbsent(name string) bool {
 // wasCutOff reports whether this node has stopped routing to a peer that is still expected back.
 func (r *Roll) wasCutOff(info peer.Info) bool {
 	p := r.processes.get(info.Name)
-	return info.Unrouted && info.State != gossip.Buried && p != nil && p.isExpected()
+	return info.Unrouted && info.State != gossip.Tombstoned && p != nil && p.isExpected()
 }
 
 // mayServe reports whether a node may have sessions, but cannot be queried.
@@ -104,7 +104,7 @@ func (r *Roll) mayServe(info peer.Info) bool {
 		return false
 	// Membership hears from the node although no link is up, which outweighs whatever the roll has
 	// recorded.
-	case info.Alive && info.State != gossip.Buried:
+	case info.Alive && info.State != gossip.Tombstoned:
 		return true
 	case e != nil && e.state == mayHoldEvents && (p == nil || p.Incarnation < e.incarnation):
 		// An older release has reported the node.
@@ -136,7 +136,7 @@ func (r *Roll) expectedNames() []string {
 		}
 	}
 
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		if !p.Routed() {
 			names = append(names, p.Name)
 		}

@@ -15,7 +15,7 @@ import (
 func witness(b peer.Info) *node {
 	n := newNode("a")
 	b.Name = "b"
-	b.Life.Epoch = 1
+	b.Incarnation.Epoch = 1
 	b.Unrouted = true
 	n.peers = []peer.Info{b}
 	n.Tick()
@@ -28,10 +28,10 @@ func TestStartingNodeWaitsForTheSameNodesAsItsPeers(t *testing.T) {
 		after     time.Duration
 		isMissing bool
 	}{
-		"silent":           {peer.Info{State: gossip.Forgotten}, 24 * time.Hour, true},
+		"silent":           {peer.Info{State: gossip.Purged}, 24 * time.Hour, true},
 		"just crashed":     {peer.Info{State: gossip.Hidden, Refusing: true}, time.Second, true},
 		"crashed long ago": {peer.Info{State: gossip.Gone, Refusing: true}, time.Minute, false},
-		"shut down":        {peer.Info{State: gossip.Buried}, 0, false},
+		"shut down":        {peer.Info{State: gossip.Tombstoned}, 0, false},
 	} {
 		a := witness(c.peer)
 		joined := newNode("c")
@@ -76,7 +76,7 @@ func TestRefusingNodeIsDistrustedOnlyIfAccessWasWithdrawn(t *testing.T) {
 }
 
 func TestOldDiskDoesNotBringBackANodeThatHasLeft(t *testing.T) {
-	n := witness(peer.Info{State: gossip.Buried})
+	n := witness(peer.Info{State: gossip.Tombstoned})
 	n.peers = nil
 	n.now += int64(30 * 24 * time.Hour)
 	n.PeersChanged()
@@ -154,7 +154,8 @@ func FuzzPeerMessages(f *testing.F) {
 func TestRestartOfAForgottenNodeStrandsNoEvents(t *testing.T) {
 	a := newNode("a")
 	for _, name := range []string{"b", "c"} {
-		a.peers = append(a.peers, peer.Info{Name: name, Life: gossip.Life{Epoch: 1}, State: gossip.Reachable})
+		a.peers = append(a.peers,
+			peer.Info{Name: name, Incarnation: gossip.Incarnation{Epoch: 1}, State: gossip.Reachable})
 		a.ServeExchange(newNode(name).appendWhole(nil))
 	}
 	a.Tick()
@@ -187,7 +188,7 @@ func TestOldDiskDoesNotBringBackTheEventsOfARemovedNode(t *testing.T) {
 			n.ForgetNode("b")
 		},
 	} {
-		n := witness(peer.Info{State: gossip.Buried})
+		n := witness(peer.Info{State: gossip.Tombstoned})
 		n.peers = nil
 		remove(n)
 		n.now += int64(2 * diskNodeEntryRetention)
@@ -206,7 +207,7 @@ const replacedRecord = "\xa1b\x01\x01\x00\x00\xcf\x20\x00\x00\x00\x00\x00\x00\x0
 func TestAnyReturnSupersedesAProof(t *testing.T) {
 	for name, meet := range map[string]func(*node){
 		"a link without an exchange": func(a *node) {
-			a.peers = []peer.Info{{Name: "b", Life: gossip.Life{Epoch: 1}, State: gossip.Reachable}}
+			a.peers = []peer.Info{{Name: "b", Incarnation: gossip.Incarnation{Epoch: 1}, State: gossip.Reachable}}
 			a.Tick()
 		},
 		"the process has received the proof": func(a *node) {

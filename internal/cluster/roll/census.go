@@ -96,7 +96,7 @@ func (r *Roll) updateNodeSummary() {
 		}
 
 		c.Hash += topics.Prefers(topics.Hash(e.name), uint64(e.state))
-		switch p, known := r.host.Peer(e.name); {
+		switch p, known := r.host.PeerInfo(e.name); {
 		case e.name == r.config.Name:
 			continue
 		case e.isStranded():
@@ -117,7 +117,7 @@ func (r *Roll) updateNodeSummary() {
 		}
 	}
 
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		e := r.entryByName(p.Name)
 		contact := r.peerContacts[p.Name]
 		switch {
@@ -129,7 +129,7 @@ func (r *Roll) updateNodeSummary() {
 		case contact.isJoining:
 			awaitNode(p.Name, contact.joiningSince)
 		// That an earlier process has handed over says nothing about this one.
-		case e == nil || e.incarnation < p.Life.Epoch:
+		case e == nil || e.incarnation < p.Incarnation.Epoch:
 			r.countUnlistedPeer(c, p)
 		case e.state == holdsNoEvents && p.Routed():
 			// Some node has given the peer up, and the peer has yet to correct that.
@@ -191,7 +191,7 @@ func (r *Roll) unlistedRunningNodes(yield func(name string) bool) {
 // false suspicion causes no traffic.
 func (r *Roll) syncAfterPeerLoss(absent []string) {
 	lost := slices.DeleteFunc(slices.Clone(absent), func(name string) bool {
-		p, known := r.host.Peer(name)
+		p, known := r.host.PeerInfo(name)
 		return known && p.Routed()
 	})
 

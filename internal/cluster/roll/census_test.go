@@ -59,7 +59,7 @@ func TestRollIsExchangedWhenAPeerLeavesAfterItsHandover(t *testing.T) {
 	n.Merge(encode(entry{name: "leaving", epoch: 2, status: status{state: handedOver}}))
 	n.Tick()
 	n.peerContacts["new"].confirmedLocalChangeCount = n.localChangeCount
-	n.peers[1].State = gossip.Buried
+	n.peers[1].State = gossip.Tombstoned
 	n.PeersChanged()
 	n.Tick()
 	if n.PeersAreUpToDate() {
@@ -73,8 +73,8 @@ func TestCrashedNodesThatReturnAreAwaited(t *testing.T) {
 	n := newNode("a")
 	n.now = int64(time.Hour)
 	n.peers = []peer.Info{
-		{Name: "b", State: gossip.Forgotten, Unrouted: true, Refusing: true},
-		{Name: "c", State: gossip.Forgotten, Unrouted: true, Refusing: true},
+		{Name: "b", State: gossip.Purged, Unrouted: true, Refusing: true},
+		{Name: "c", State: gossip.Purged, Unrouted: true, Refusing: true},
 	}
 	n.PeersChanged()
 	n.Tick()
@@ -94,7 +94,7 @@ func TestCrashedNodesThatReturnAreAwaited(t *testing.T) {
 func TestReleasedEntryLastsAsLongAsItsPeer(t *testing.T) {
 	n := newNode("a")
 	n.peers = []peer.Info{
-		{Name: "b", Life: gossip.Life{Epoch: 5}, State: gossip.Forgotten, Link: "none", Unrouted: true},
+		{Name: "b", Incarnation: gossip.Incarnation{Epoch: 5}, State: gossip.Purged, Link: "none", Unrouted: true},
 	}
 	n.Merge(encode(entry{name: "b", epoch: 6, status: status{incarnation: 5, state: holdsNoEvents}}))
 	n.Tick()
@@ -120,7 +120,7 @@ func TestOlderReleaseDoesNotEndTheWaitForARefusingNode(t *testing.T) {
 	n.peers = []peer.Info{
 		{
 			Name:          "b",
-			Life:          gossip.Life{Epoch: 1},
+			Incarnation:   gossip.Incarnation{Epoch: 1},
 			State:         gossip.Hidden,
 			Unrouted:      true,
 			IsEstablished: true,

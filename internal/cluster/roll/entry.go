@@ -37,7 +37,7 @@ const (
 
 // status is the information that a node announces about itself.
 type status struct {
-	incarnation uint64 // the epoch of the node's gossip.Life
+	incarnation uint64 // the epoch of the node's gossip.Incarnation
 	state       nodeState
 	hasDisk     bool // the node writes per-topic histories to a disk
 }

@@ -16,7 +16,7 @@ const exchangeTimeout = time.Minute
 
 // peerContact is the roll's state for one peer.
 type peerContact struct {
-	incarnation gossip.Life
+	incarnation gossip.Incarnation
 	isConnected bool
 	canExchange bool // the peer is reachable
 	// This node has recorded the end of this incarnation in its entry, and in its process record.
@@ -69,7 +69,7 @@ func (r *Roll) peerLacksChanges(c *peerContact) bool {
 }
 
 func (r *Roll) sendChangesToPeers() {
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		c := r.peerContacts[p.Name]
 		if c != nil && r.peerLacksChanges(c) && c.exchange.IsDue(r.host.Now()) {
 			r.exchangeWithPeer(p.Name, c)

@@ -9,7 +9,7 @@ import (
 
 // This file updates the process records from this node's own state, its peers and its disk.
 
-// SetIncarnation sets the epoch of this node's gossip.Life.
+// SetIncarnation sets the epoch of this node's gossip.Incarnation.
 func (r *Roll) SetIncarnation(epoch uint64) {
 	r.ownProcess.Incarnation = epoch
 	r.correctOwnProcess()
@@ -113,7 +113,7 @@ func (r *Roll) mergeProcesses(encoded []byte, isFromDisk bool) bool {
 		if known != nil && p.discardCount > known.discardCount {
 			r.peerDiscardCount++
 		}
-		if info, isPeer := r.host.Peer(p.Name); isPeer && info.Routed() && p.state != running {
+		if info, isPeer := r.host.PeerInfo(p.Name); isPeer && info.Routed() && p.state != running {
 			r.localChangeCount++ // the process may be running, and only it can correct its record
 		}
 		if known != nil && p.showsReturnOf(known) {
@@ -137,7 +137,7 @@ func (r *Roll) observeProcess(info peer.Info, c *peerContact) {
 	p := r.processes.get(info.Name)
 	if (info.Routed() || info.Unrouted) && isRecordOutdated(p, info) {
 		r.processes.putRunning(processRecord{
-			Process:          Process{info.Name, info.Life.Epoch},
+			Process:          Process{info.Name, info.Incarnation.Epoch},
 			hasGeneratedName: info.HasGeneratedName,
 		}, r.host.Now())
 		p = r.processes.get(info.Name)
@@ -145,12 +145,12 @@ func (r *Roll) observeProcess(info peer.Info, c *peerContact) {
 
 	switch {
 	// What this node observes of an earlier process must not change the record of a later one.
-	case p == nil || p.Incarnation > info.Life.Epoch:
+	case p == nil || p.Incarnation > info.Incarnation.Epoch:
 		return
 	case info.Routed():
 		p.isFromDisk = false
 		r.withdrawProof(p)
-	case info.State == gossip.Buried:
+	case info.State == gossip.Tombstoned:
 		r.advanceProcess(p, stopped)
 	case info.Refusing && !c.crashRecorded:
 		c.crashRecorded = true
@@ -165,7 +165,7 @@ func (r *Roll) observeProcess(info peer.Info, c *peerContact) {
 func isRecordOutdated(p *processRecord, info peer.Info) bool {
 	// A forgotten name is left for the process to correct, because that is how it learns that it
 	// was forgotten.
-	return p == nil || (p.Incarnation < info.Life.Epoch && p.state < released)
+	return p == nil || (p.Incarnation < info.Incarnation.Epoch && p.state < released)
 }
 
 // advanceProcess moves the record of another node to a state, and reports whether that is a later

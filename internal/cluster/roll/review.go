@@ -42,7 +42,7 @@ func (r *Roll) refresh() {
 
 func (r *Roll) updatePeerContacts() {
 	contacts := make(map[string]*peerContact, len(r.peerContacts))
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		c := r.updateContact(p)
 		contacts[p.Name] = c
 
@@ -52,8 +52,8 @@ func (r *Roll) updatePeerContacts() {
 		}
 
 		// The exit of an earlier process must not end the entry of a later one.
-		if e := r.entryByName(p.Name); e != nil && !e.countsAsEmpty() && e.incarnation <= p.Life.Epoch {
-			e.wasConnected = e.wasConnected || (p.Routed() && e.incarnation == p.Life.Epoch)
+		if e := r.entryByName(p.Name); e != nil && !e.countsAsEmpty() && e.incarnation <= p.Incarnation.Epoch {
+			e.wasConnected = e.wasConnected || (p.Routed() && e.incarnation == p.Incarnation.Epoch)
 			r.recordExit(p, c, e)
 		}
 	}
@@ -64,10 +64,10 @@ func (r *Roll) updatePeerContacts() {
 // updateContact updates and returns the roll's state for a peer. The state starts afresh after the
 // peer has restarted or was disconnected.
 func (r *Roll) updateContact(p peer.Info) *peerContact {
-	connected := p.Routed() || (p.Linked() && p.State != gossip.Buried)
+	connected := p.Routed() || (p.Linked() && p.State != gossip.Tombstoned)
 
 	c := r.peerContacts[p.Name]
-	lost := c != nil && c.isConnected && (!connected || c.incarnation != p.Life)
+	lost := c != nil && c.isConnected && (!connected || c.incarnation != p.Incarnation)
 	if lost {
 		r.lostPeerCount++
 	}
@@ -75,8 +75,8 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 		r.localChangeCount++ // the peer has not notified the new nodes that it has never met
 	}
 
-	if c == nil || lost || c.incarnation != p.Life {
-		c = &peerContact{incarnation: p.Life, hasRestarted: c != nil && c.incarnation != p.Life}
+	if c == nil || lost || c.incarnation != p.Incarnation {
+		c = &peerContact{incarnation: p.Incarnation, hasRestarted: c != nil && c.incarnation != p.Incarnation}
 	}
 
 	c.isConnected = connected
@@ -91,7 +91,7 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 
 	// Reads wait briefly for a joining node. One that is merely cut off does not count, or a
 	// partition would delay them.
-	joining := p.Alive && !p.Routed() && p.State != gossip.Buried && (!r.wasCutOff(p) || hasReturned)
+	joining := p.Alive && !p.Routed() && p.State != gossip.Tombstoned && (!r.wasCutOff(p) || hasReturned)
 	if joining && !c.isJoining {
 		c.joiningSince = r.host.Now()
 	}
@@ -103,7 +103,7 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 // only once, because a firewall can make a running node look dead. That node then corrects its
 // entry, and must not be marked again.
 func (r *Roll) recordExit(p peer.Info, c *peerContact, e *entry) {
-	exited := p.State == gossip.Buried
+	exited := p.State == gossip.Tombstoned
 
 	switch {
 	// The process has certainly ended, and its memory with it. If its handover has failed, a

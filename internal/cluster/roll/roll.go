@@ -48,7 +48,7 @@ type Config struct {
 
 // LocalNode describes the per-topic histories of this node.
 type LocalNode struct {
-	Incarnation   uint64 // the epoch of this node's gossip.Life
+	Incarnation   uint64 // the epoch of this node's gossip.Incarnation
 	MayHoldEvents bool   // the node has events or may get some, and has not handed them over
 	HasDisk       bool   // the node writes per-topic histories to a disk
 	// HasVolatileHistories is true if some realm with per-topic histories is not durable.
@@ -153,12 +153,12 @@ func (r *Roll) AwaitsNode(name string) bool {
 // ended, although the peer's machine does not refuse connections. It reports whether the peer was
 // still expected back.
 func (r *Roll) MarkPeerDead(p peer.Info) bool {
-	if e := r.entryByName(p.Name); e != nil && e.state == mayHoldEvents && e.incarnation <= p.Life.Epoch {
+	if e := r.entryByName(p.Name); e != nil && e.state == mayHoldEvents && e.incarnation <= p.Incarnation.Epoch {
 		r.setState(e, processEnded)
 	}
 
 	record := r.processes.get(p.Name)
-	return record != nil && record.Incarnation <= p.Life.Epoch && r.advanceProcess(record, stopped)
+	return record != nil && record.Incarnation <= p.Incarnation.Epoch && r.advanceProcess(record, stopped)
 }
 
 // Tick reviews the roll if that is due, and sends it to the peers that lack a change.
@@ -362,6 +362,6 @@ func (r *Roll) mayExpire(e *entry) bool {
 		return false
 	}
 
-	p, known := r.host.Peer(e.name)
-	return !known || e.incarnation < p.Life.Epoch
+	p, known := r.host.PeerInfo(e.name)
+	return !known || e.incarnation < p.Incarnation.Epoch
 }

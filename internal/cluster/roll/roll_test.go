@@ -34,13 +34,13 @@ func newNode(name string) *node {
 	return n
 }
 
-func (n *node) Now() int64                       { return n.now }
-func (n *node) OnCaughtUp()                      {}
-func (n *node) Peers(yield func(peer.Info) bool) { slices.Values(n.peers)(yield) }
+func (n *node) Now() int64                           { return n.now }
+func (n *node) OnCaughtUp()                          {}
+func (n *node) PeerInfos(yield func(peer.Info) bool) { slices.Values(n.peers)(yield) }
 
 func (n *node) Call(string, wire.RequestKind, []byte, time.Duration, func([]byte, error)) {}
 
-func (n *node) Peer(name string) (peer.Info, bool) {
+func (n *node) PeerInfo(name string) (peer.Info, bool) {
 	if i := slices.IndexFunc(n.peers, func(p peer.Info) bool { return p.Name == name }); i >= 0 {
 		return n.peers[i], true
 	}
@@ -93,7 +93,7 @@ func TestCensusOfOnePeer(t *testing.T) {
 		{"just started", holds, peer.Info{State: gossip.Hidden, Alive: true}, 0, "arriving complete"},
 		{"never linked", holds, peer.Info{State: gossip.Hidden, Alive: true}, waited, "absent"},
 		{"crashed before any roll has arrived", nil, peer.Info{State: gossip.Hidden, Refusing: true}, waited, "absent"},
-		{"shut down before any roll has arrived", nil, peer.Info{State: gossip.Buried}, waited, "absent"},
+		{"shut down before any roll has arrived", nil, peer.Info{State: gossip.Tombstoned}, waited, "absent"},
 		{"suspect", holds, peer.Info{State: gossip.Suspect, IsEstablished: true}, waited, "absent"},
 		{
 			"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, Unrouted: true, IsEstablished: true},
@@ -122,8 +122,8 @@ func TestCensusOfOnePeer(t *testing.T) {
 			0,
 			"absent",
 		},
-		{"exited", holds, peer.Info{State: gossip.Buried, IsEstablished: true}, 0, "complete"},
-		{"exited with a store", stores, peer.Info{State: gossip.Buried, IsEstablished: true}, 0, "absent excused"},
+		{"exited", holds, peer.Info{State: gossip.Tombstoned, IsEstablished: true}, 0, "complete"},
+		{"exited with a store", stores, peer.Info{State: gossip.Tombstoned, IsEstablished: true}, 0, "absent excused"},
 		{
 			"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, Unrouted: true, IsEstablished: true},
 			waited,
@@ -133,7 +133,7 @@ func TestCensusOfOnePeer(t *testing.T) {
 	} {
 		n := newNode("a")
 		c.peer.Name = "b"
-		c.peer.Life.Epoch = max(c.peer.Life.Epoch, 1)
+		c.peer.Incarnation.Epoch = max(c.peer.Incarnation.Epoch, 1)
 		n.peers = []peer.Info{c.peer}
 		if c.entry != nil {
 			n.Merge(encode(*c.entry))
@@ -242,7 +242,7 @@ func TestOldForgetDoesNotHideALaterProcessFromItsPeer(t *testing.T) {
 	b.Merge(encode(holding("c", 2000)))
 	for _, state := range []gossip.PeerState{gossip.Reachable, gossip.Hidden} {
 		b.peers = []peer.Info{
-			{Name: "c", State: state, Life: gossip.Life{Epoch: 2000}, IsEstablished: true},
+			{Name: "c", State: state, Incarnation: gossip.Incarnation{Epoch: 2000}, IsEstablished: true},
 		}
 		b.PeersChanged()
 		b.Tick()

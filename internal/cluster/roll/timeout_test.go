@@ -39,7 +39,8 @@ func TestFailedPollDoesNotCountAsRepair(t *testing.T) {
 		h := &repairingPeers{node: newNode("a")}
 		h.Roll.host = h
 		for _, name := range []string{"b", "c"} {
-			h.peers = append(h.peers, peer.Info{Name: name, Life: gossip.Life{Epoch: 1}, State: gossip.Reachable})
+			h.peers = append(h.peers,
+				peer.Info{Name: name, Incarnation: gossip.Incarnation{Epoch: 1}, State: gossip.Reachable})
 			h.ServeExchange(newNode(name).appendWhole(nil))
 		}
 		h.advance(time.Second)

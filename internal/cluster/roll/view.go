@@ -161,10 +161,10 @@ func (r *Roll) awaitsConfirmation() bool {
 
 func (r *Roll) currentMembers() (members []member, hash uint64) {
 	members = append(make([]member, 0, len(r.view.members)), member{Process: r.ownProcess.Process})
-	for p := range r.host.Peers {
+	for p := range r.host.PeerInfos {
 		if p.Routed() {
 			members = append(members,
-				member{Process: Process{p.Name, p.Life.Epoch}, zone: p.Zone, isUnnamed: p.IsUnnamed})
+				member{Process: Process{p.Name, p.Incarnation.Epoch}, zone: p.Zone, isUnnamed: p.IsUnnamed})
 		}
 	}
 

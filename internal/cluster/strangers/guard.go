@@ -217,8 +217,8 @@ func (g *Guard) applyReport(r *report) *realmState {
 // quarantineSuspects notifies the new suspects, because this node may store the holder's events and
 // replay them.
 func (g *Guard) quarantineSuspects(suspects []uint64) {
-	for p := range g.host.Peers {
-		if slices.Contains(suspects, p.Life.Nonce) && !slices.Contains(g.suspects, p.Life.Nonce) {
+	for p := range g.host.PeerInfos {
+		if slices.Contains(suspects, p.Incarnation.Nonce) && !slices.Contains(g.suspects, p.Incarnation.Nonce) {
 			g.host.Quarantine(p.Name)
 		}
 	}

@@ -17,7 +17,7 @@ type loneHost struct {
 	reauthorizations, quarantines int
 }
 
-func (*loneHost) Peers(func(peer.Info) bool)           {}
+func (*loneHost) PeerInfos(func(peer.Info) bool)       {}
 func (*loneHost) PositionIssuer() uint64               { return 3 }
 func (*loneHost) Nonce() uint64                        { return 1 }
 func (*loneHost) EndUndecidedSessions(string, func())  {}

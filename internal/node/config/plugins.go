@@ -68,7 +68,7 @@ const (
 
 // readPlugins reads the list of plugins, in evaluation order.
 func (r *yamlReader) readPlugins(at location, n ast.Node) {
-	r.parser.config.Judged = true
+	r.parser.config.PluginsSaid = true
 	seq, ok := n.(*ast.SequenceNode)
 	switch {
 	case !ok:

@@ -39,7 +39,7 @@ func (c *Config) MayBecome(next *Config) error {
 
 	c.checkListenerReload(next, fail)
 
-	if len(c.Plugins) > 0 && !next.Judged {
+	if len(c.Plugins) > 0 && !next.PluginsSaid {
 		fail(
 			"plugins is missing, so messages would no longer be checked: restore it, or set plugins: " +
 				"[] to remove all plugins")

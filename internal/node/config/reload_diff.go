@@ -15,7 +15,7 @@ var reloadableFields = []string{
 	"Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA",
 	"ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey",
 	"AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile",
-	"IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "Postgres", "adminTokens",
+	"IncludedText", "Overrides", "Guarded", "Plugins", "PluginsSaid", "httpProcedures", "Postgres", "adminTokens",
 	"CallsSaid", "ConnectionsPerAddressSaid",
 }
 

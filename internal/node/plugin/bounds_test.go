@@ -105,7 +105,7 @@ func TestRunawayPluginsHitTheSameLimitInBothEngines(t *testing.T) {
 			isTooSlow := func() bool { return i.plugin.description.RunsAsMachineCode && best > 100*time.Millisecond }
 			for round := 0; round < 2 || (round < 10 && isTooSlow()); round++ {
 				start := cpuTime()
-				if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
+				if v := i.Evaluate(message); !v.Failed || v.Action != hook.Refuse {
 					t.Fatalf("the runaway plugin %q got the verdict %+v, want a failure that refuses the message",
 						name, v)
 				}
@@ -140,7 +140,7 @@ func TestEnginesAgreeOnSteps(t *testing.T) {
 	bothEngines(t, func(t *testing.T) {
 		for percent, fails := range map[int32]bool{98: false, 102: true} {
 			i, lines := load(t, countDown(maxMessageSteps/100*percent/stepsPerIteration).bytes(), "")
-			if v := i.Judge(message); v.Failed != fails {
+			if v := i.Evaluate(message); v.Failed != fails {
 				t.Errorf("%d %% of the limit: %+v after %d steps", percent, v, i.stepsTaken())
 			}
 			if log := strings.Join(*lines, "\n"); fails !=
@@ -161,7 +161,7 @@ func TestEnginesAgreeOnDepth(t *testing.T) {
 	bothEngines(t, func(t *testing.T) {
 		for depth, fails := range map[int32]bool{7000: false, maxStackWords / frameOverheadWords: true} {
 			i, lines := load(t, hookModule(code(num(depth), opCall, 7, num64(0)), recurse).bytes(), "")
-			if v := i.Judge(message); v.Failed != fails ||
+			if v := i.Evaluate(message); v.Failed != fails ||
 				(fails && !strings.Contains((*lines)[0], errStackLimit.Error())) {
 				t.Errorf("depth %d: %+v, the log has %q", depth, v, *lines)
 			}

@@ -67,10 +67,10 @@ const emptyOptionsMsgPack = "\x80"
 // grow.
 const minBufferBytes = 4 << 10
 
-// Judge passes a message to the plugin and returns the plugin's verdict. If the plugin fails, the
-// verdict is hook.Refuse with Failed set, and its error is safe to send to clients. The caller
+// Evaluate passes a message to the plugin and returns the plugin's verdict. If the plugin fails,
+// the verdict is hook.Refuse with Failed set, and its error is safe to send to clients. The caller
 // applies the configured failure policy.
-func (i *Instance) Judge(m *hook.Message) hook.Verdict {
+func (i *Instance) Evaluate(m *hook.Message) hook.Verdict {
 	if i.module == nil {
 		if err := i.restoreInitState(); err != nil {
 			return i.verdictForFailure(err)

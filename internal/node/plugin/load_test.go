@@ -118,7 +118,7 @@ func TestInvalidResultFailsOnlyThatMessage(t *testing.T) {
 		for n := range uint64(6) {
 			m := *message
 			m.Session = n
-			if v := i.Judge(&m); v.Failed != (n%2 == 1) {
+			if v := i.Evaluate(&m); v.Failed != (n%2 == 1) {
 				t.Errorf("%x: message %d: %+v %q", c, n, v, *lines)
 			}
 		}
@@ -155,7 +155,7 @@ func FuzzLoad(f *testing.F) {
 		}
 		defer i.Close()
 		for range 2 {
-			i.Judge(message)
+			i.Evaluate(message)
 		}
 	})
 }

@@ -26,7 +26,7 @@ func (*Plugin) Instance(func(text string)) (*Instance, error) { return nil, nil 
 
 func (*Plugin) Close() {}
 
-func (*Instance) Judge(*hook.Message) hook.Verdict { return hook.Verdict{} }
+func (*Instance) Evaluate(*hook.Message) hook.Verdict { return hook.Verdict{} }
 
 func (*Instance) Counters() []Counter { return nil }
 

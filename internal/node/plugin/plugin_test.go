@@ -48,7 +48,7 @@ func TestVerdicts(t *testing.T) {
 		},
 	} {
 		i, _ := load(t, hookModule(c.code).bytes(), "")
-		if got := i.Judge(message); got.Action != c.want.Action || got.Error != c.want.Error ||
+		if got := i.Evaluate(message); got.Action != c.want.Action || got.Error != c.want.Error ||
 			got.Text != c.want.Text || string(got.Payload) != string(c.want.Payload) || got.Failed {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
@@ -58,7 +58,7 @@ func TestVerdicts(t *testing.T) {
 func TestEndlessLoop(t *testing.T) {
 	i, lines := load(t, hookModule(code(opLoop, emptyBlockType, opBr, 0, opEnd, num64(0))).bytes(), "")
 	for range 3 {
-		if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
+		if v := i.Evaluate(message); !v.Failed || v.Action != hook.Refuse {
 			t.Fatalf("an endless loop got the verdict %+v, want a failure that refuses the message", v)
 		}
 	}

@@ -28,7 +28,7 @@ func TestSchemaRefusesNonFiniteNumbers(t *testing.T) {
 		} {
 			payload := binary.BigEndian.AppendUint64([]byte{0x91, 0xcb}, math.Float64bits(number))
 
-			verdict := instance.Judge(&hook.Message{Kind: hook.Publish, URI: []byte(uri), Payload: payload})
+			verdict := instance.Evaluate(&hook.Message{Kind: hook.Publish, URI: []byte(uri), Payload: payload})
 
 			if verdict.Action != want {
 				t.Errorf("%s: %v got the action %v, want %v", uri, number, verdict.Action, want)

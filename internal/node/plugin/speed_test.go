@@ -30,7 +30,7 @@ var bytes128 = &hook.Message{
 func TestNoAllocation(t *testing.T) {
 	i, _ := load(t, hookModule(sumPayload).bytes(), "")
 	if n := testing.AllocsPerRun(100, func() {
-		if v := i.Judge(bytes128); v.Action != hook.Pass || v.Failed {
+		if v := i.Evaluate(bytes128); v.Action != hook.Pass || v.Failed {
 			t.Errorf("the message got the verdict %+v, want it to pass", v)
 		}
 	}); n > 0 {
@@ -42,7 +42,7 @@ func BenchmarkRead128Bytes(b *testing.B) {
 	i, _ := load(b, hookModule(sumPayload).bytes(), "")
 	b.ReportAllocs()
 	for b.Loop() {
-		i.Judge(bytes128)
+		i.Evaluate(bytes128)
 	}
 }
 
@@ -50,7 +50,7 @@ func BenchmarkPass(b *testing.B) {
 	i, _ := load(b, hookModule(num64(0)).bytes(), "")
 	b.ReportAllocs()
 	for b.Loop() {
-		i.Judge(bytes128)
+		i.Evaluate(bytes128)
 	}
 }
 
@@ -71,7 +71,7 @@ func BenchmarkSchema(b *testing.B) {
 	i, _ := load(b, module, schemaSettings)
 	b.ReportAllocs()
 	for b.Loop() {
-		if v := i.Judge(order); v.Action != hook.Pass {
+		if v := i.Evaluate(order); v.Action != hook.Pass {
 			b.Fatalf("a valid order got the verdict %+v, want it to pass", v)
 		}
 	}

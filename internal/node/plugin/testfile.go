@@ -319,7 +319,7 @@ func (r *testRunner) checkMessage(i *Instance, n ast.Node) error {
 		m.Payload = appendMsgPack(nil, args)
 	}
 
-	verdict := i.Judge(&m)
+	verdict := i.Evaluate(&m)
 	r.report.MessageCount++
 	r.report.PeakMessageSteps = max(r.report.PeakMessageSteps, i.stepsTaken())
 

@@ -115,7 +115,7 @@ func requestFromAllNodes[R any](
 
 // missingPeerReason explains a failed request to an operator.
 func (s *Service) missingPeerReason(node string, err error) string {
-	switch p, known := s.cluster.Peer(node); {
+	switch p, known := s.cluster.PeerInfo(node); {
 	case known && !p.Routed(), !known && node != s.config.NodeName:
 		return reasonUnreachable
 	case errors.Is(err, wire.ErrUnknownRequest):

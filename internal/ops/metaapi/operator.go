@@ -270,7 +270,7 @@ func (s *Service) newExplainer() *tables.Explainer {
 			return tables.NodeInfo{State: "unknown"}
 		}}
 
-	for p := range s.cluster.Peers {
+	for p := range s.cluster.PeerInfos {
 		bySlot[p.Slot] = tables.NodeInfo{Name: p.Name, State: p.StateName(), Link: p.Link}
 		x.OtherNodes = append(x.OtherNodes, bySlot[p.Slot])
 	}

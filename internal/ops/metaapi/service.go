@@ -188,7 +188,7 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 // forgetNode notifies all nodes that the node named in the query is permanently lost. It fails if
 // that node is still reachable, unless it has restarted after a failed handover.
 func (s *Service) forgetNode(q *route.Query, respond func(route.Response)) {
-	p, known := s.cluster.Peer(q.Name)
+	p, known := s.cluster.PeerInfo(q.Name)
 	isRunning := q.Name == s.config.NodeName || (known && (p.Alive || p.Routed()))
 	if isRunning && !s.cluster.HasFailedHandover(q.Name) {
 		respond(route.Response{

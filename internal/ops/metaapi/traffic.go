@@ -25,7 +25,7 @@ const (
 func (s *Service) GatherTraffic(q traffic.Query, each func(node string, report []byte, missing string), done func()) {
 	body, _ := json.Marshal(q) // cannot fail
 	handleNodeResponse := func(node string, response []byte, err error) {
-		switch p, known := s.cluster.Peer(node); {
+		switch p, known := s.cluster.PeerInfo(node); {
 		case err == nil:
 			each(node, slices.Clone(response), "")
 		case !known || !p.Routed():
@@ -92,7 +92,7 @@ func (s *Service) serveTraffic(_ string, body []byte, respond func([]byte, bool)
 // report.
 func (s *Service) fillSessionIdentities(r *traffic.Report) {
 	nodeNameBySlot := map[uint8]string{0: s.config.NodeName}
-	for p := range s.cluster.Peers {
+	for p := range s.cluster.PeerInfos {
 		if p.Slot != 0 {
 			nodeNameBySlot[uint8(p.Slot)] = p.Name
 		}

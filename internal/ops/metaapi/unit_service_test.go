@@ -105,9 +105,9 @@ func (c *fakeCluster) MissingNodes() (names []string) {
 	return names
 }
 
-func (c *fakeCluster) Peers(yield func(peer.Info) bool) { slices.Values(c.peers)(yield) }
+func (c *fakeCluster) PeerInfos(yield func(peer.Info) bool) { slices.Values(c.peers)(yield) }
 
-func (c *fakeCluster) Peer(name string) (peer.Info, bool) {
+func (c *fakeCluster) PeerInfo(name string) (peer.Info, bool) {
 	if i := slices.IndexFunc(c.peers, func(p peer.Info) bool { return p.Name == name }); i >= 0 {
 		return c.peers[i], true
 	}
@@ -160,7 +160,7 @@ func TestSessionCountIsIncompleteWithoutEveryPeer(t *testing.T) {
 		{"responding", stubReachable("b"), true, "[3]", false},
 		{"unresponsive", stubReachable("b"), false, "[1]", true},
 		{"partitioned", peer.Info{Name: "b", State: gossip.Hidden, Unrouted: true}, false, "[1]", true},
-		{"shut down", peer.Info{Name: "b", State: gossip.Buried}, false, "[1]", false},
+		{"shut down", peer.Info{Name: "b", State: gossip.Tombstoned}, false, "[1]", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := newFakeCluster(t, "a", 1)

@@ -239,7 +239,7 @@ func (s *Service) serveDeliveryDiagnosis(_ string, q admin.VerdictQuery, respond
 
 	join := machine.NewCompletionGroup(func() {
 		all.UnreachablePeers = append(all.UnreachablePeers, s.cluster.MissingNodes()...)
-		for p := range s.cluster.Peers {
+		for p := range s.cluster.PeerInfos {
 			if p.State == gossip.Suspect {
 				all.UnreachablePeers = append(all.UnreachablePeers, p.Name)
 			}

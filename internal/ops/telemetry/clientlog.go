@@ -143,8 +143,8 @@ var hookKindNames = [...]string{hook.Publish: "publish", hook.Call: "call", hook
 // report_only mode, whose verdicts are not enforced, it logs the action that the hook would have
 // taken.
 func (l ClientLog) LogHookVerdict(j *worker.HookReport, c *Client) {
-	subject := "plugin " + j.Judge
-	if j.Judge == EmbedderHookName {
+	subject := "plugin " + j.HookName
+	if j.HookName == EmbedderHookName {
 		subject = "the hook of " + EmbedderHookName
 	}
 

@@ -4,7 +4,7 @@
 //
 //	frame.go      a message in transit to another worker, encoded alike for local and remote workers
 //	options.go    the flags and the filter that the options of a PUBLISH select
-//	sequence.go   the sequence number and the x_once stream of a publication
+//	sequence.go   the sequence number and the publisher sequence of a publication
 //	date.go       the date that orders a publication in the histories without per_topic
 //	version.go    the version that orders the retained publications of a topic
 //	volatile.go   the flag and the id of a publication that no replay buffer stores

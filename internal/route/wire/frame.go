@@ -65,7 +65,7 @@ const (
 	// buffer, unless it has FlagVolatile. The frame then includes the fields Node, Worker and
 	// Number.
 	FlagInReplayBuffer
-	FlagOnceStream // the publication belongs to an x_once stream; the frame includes the Once field
+	FlagOnceSequence // the publication belongs to a publisher sequence; the frame includes the Once field
 	// FlagRecordedInHistory means that the publication is recorded in its topic's history. The
 	// frame then includes the fields Node, Worker and Number.
 	FlagRecordedInHistory
@@ -131,7 +131,8 @@ type Frame struct {
 	// that the publisher's worker gave the publication. Both are set only with FlagInReplayBuffer
 	// or FlagRecordedInHistory.
 	Node, Number uint64
-	Once         OnceStreamPosition // the publication's place in its x_once stream; set only with FlagOnceStream
+	// the publication's place in its publisher sequence; set only with FlagOnceSequence
+	Once OnceSequencePosition
 	// Date orders the publication in the histories without per_topic, in Unix microseconds. It is
 	// set only with FlagDated.
 	Date int64

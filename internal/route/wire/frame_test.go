@@ -74,9 +74,10 @@ var anyFrame = rapid.Custom(func(t *rapid.T) Frame {
 			f.Flags, f.Node, f.Worker, f.Number = f.Flags|FlagInReplayBuffer, s.Node, s.Worker, number()
 		}
 		if rapid.Bool().Draw(t, "once") {
-			f.Flags, f.Once = f.Flags|FlagOnceStream, OnceStreamPosition{Stream: number(), N: number(), Older: number()}
-			for range rapid.IntRange(0, MaxOnceStreamDependencies).Draw(t, "dependencies") {
-				f.Once.After = append(f.Once.After, OnceStreamDependency{source(), number(), number()})
+			f.Flags, f.Once = f.Flags|FlagOnceSequence,
+				OnceSequencePosition{Sequence: number(), N: number(), Older: number()}
+			for range rapid.IntRange(0, MaxOnceSequenceDependencies).Draw(t, "dependencies") {
+				f.Once.After = append(f.Once.After, OnceSequenceDependency{source(), number(), number()})
 			}
 		}
 		pay()

@@ -13,12 +13,12 @@ import (
 // the exclusion.
 //
 // The encoding of stored frames cannot change, so a copy has a spare bit of Filter.Has, and the
-// original's OnceStreamPosition.N in the otherwise unused Filter.Exclude. Older nodes preserve and
-// ignore both.
+// original's OnceSequencePosition.N in the otherwise unused Filter.Exclude. Older nodes preserve
+// and ignore both.
 const isHeldCopy topics.Lists = 1 << 6
 
-// MarkAsHeldCopy makes f the held copy of the publication of its x_once stream whose
-// OnceStreamPosition.N is n.
+// MarkAsHeldCopy makes f the held copy of the publication of its publisher sequence whose
+// OnceSequencePosition.N is n.
 func (f *Frame) MarkAsHeldCopy(n uint64) {
 	f.Filter = topics.Filter{
 		Has:            isHeldCopy | topics.HasEligibleAuthID,
@@ -59,14 +59,14 @@ func temporaryBytes(frame string) int {
 
 // LimitedBytes returns the part of a record's size that counts towards its history's limit.
 func (r *HistoryRecord) LimitedBytes() int {
-	if r.Key.Stream == 0 { // the relay publishes with x_once
+	if r.Key.Sequence == 0 { // the relay publishes with x_once
 		return len(r.Frame)
 	}
 	return len(r.Frame) - temporaryBytes(r.Frame)
 }
 
-// Release lifts the exclusion of some users from the publications of an x_once stream, up to and
-// including one. That is correct because the relay publishes each user's held copies in order.
+// Release lifts the exclusion of some users from the publications of a publisher sequence, up to
+// and including one. That is correct because the relay publishes each user's held copies in order.
 type Release struct {
 	UpTo    PublicationKey
 	AuthIDs [][]byte
@@ -77,7 +77,7 @@ func (f *Frame) IsHeldCopy() bool { return f.Filter.Has&isHeldCopy != 0 && len(f
 
 // ImpliedRelease returns the release that a held copy implies.
 func (f *Frame) ImpliedRelease() Release {
-	return Release{PublicationKey{f.Once.Stream, f.Filter.Exclude[0]}, f.Filter.EligibleAuthID}
+	return Release{PublicationKey{f.Once.Sequence, f.Filter.Exclude[0]}, f.Filter.EligibleAuthID}
 }
 
 // OriginalKey returns the key under which a history stores a publication or its held copy.
@@ -89,7 +89,9 @@ func (f *Frame) OriginalKey() PublicationKey {
 }
 
 // Covers reports whether the release applies to a publication.
-func (r Release) Covers(k PublicationKey) bool { return k.Stream == r.UpTo.Stream && k.N <= r.UpTo.N }
+func (r Release) Covers(k PublicationKey) bool {
+	return k.Sequence == r.UpTo.Sequence && k.N <= r.UpTo.N
+}
 
 // ReleaseFrame returns the form in which a history with per_topic records a held copy. It has no
 // payload and admits no role, so that older nodes return it to no reader.
@@ -103,7 +105,7 @@ func (f *Frame) ReleaseFrame() Frame {
 // ParseRelease decodes a record that holds the result of ReleaseFrame. It returns false for an
 // event.
 func ParseRelease(r *HistoryRecord) (Release, bool) {
-	if r.Key.Stream == 0 || r.Frame == "" || r.Frame[len(r.Frame)-1] != 0 { // a frame without a payload ends with 0
+	if r.Key.Sequence == 0 || r.Frame == "" || r.Frame[len(r.Frame)-1] != 0 { // a frame without a payload ends with 0
 		return Release{}, false
 	}
 
@@ -130,8 +132,8 @@ func LiftExclusion(frame string, isReleased func(authID []byte) bool) string {
 type ReleaseSet struct{ upTo map[releasedUser]uint64 }
 
 type releasedUser struct {
-	stream uint64
-	authID string
+	sequence uint64
+	authID   string
 }
 
 // Add adds a release, and copies its authids.
@@ -140,12 +142,12 @@ func (s *ReleaseSet) Add(r Release) {
 		s.upTo = map[releasedUser]uint64{}
 	}
 	for _, authID := range r.AuthIDs {
-		user := releasedUser{r.UpTo.Stream, string(authID)}
+		user := releasedUser{r.UpTo.Sequence, string(authID)}
 		s.upTo[user] = max(s.upTo[user], r.UpTo.N)
 	}
 }
 
 // Covers reports whether a publication has been released to a user.
 func (s *ReleaseSet) Covers(k PublicationKey, authID string) bool {
-	return k.Stream != 0 && k.N <= s.upTo[releasedUser{k.Stream, authID}]
+	return k.Sequence != 0 && k.N <= s.upTo[releasedUser{k.Sequence, authID}]
 }

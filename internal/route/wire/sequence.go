@@ -8,11 +8,11 @@ import (
 )
 
 // sequenceFlags are the flags whose fields order a publication relative to others.
-const sequenceFlags = FlagInReplayBuffer | FlagOnceStream | FlagRecordedInHistory
+const sequenceFlags = FlagInReplayBuffer | FlagOnceSequence | FlagRecordedInHistory
 
-// MaxOnceStreamDependencies is the maximum length of OnceStreamPosition.After, which lists the
-// workers that accepted earlier publications of the same x_once stream.
-const MaxOnceStreamDependencies = 3
+// MaxOnceSequenceDependencies is the maximum length of OnceSequencePosition.After, which lists the
+// workers that accepted earlier publications of the same publisher sequence.
+const MaxOnceSequenceDependencies = 3
 
 // Source is one worker of one node incarnation. It numbers its publications.
 type Source struct {
@@ -20,20 +20,20 @@ type Source struct {
 	Worker uint8
 }
 
-// OnceStreamDependency records how far an x_once stream got at a worker (Source) that its publisher
-// used earlier. N is the position in the stream of the last publication that this worker accepted,
-// and Number is the worker's own sequence number for that publication.
-type OnceStreamDependency struct {
+// OnceSequenceDependency records how far a publisher sequence got at a worker (Source) that its
+// publisher used earlier. N is the position in the sequence of the last publication that this
+// worker accepted, and Number is the worker's own sequence number for that publication.
+type OnceSequenceDependency struct {
 	Source
 	Number, N uint64
 }
 
-// OnceStreamPosition places a publication in its publisher's x_once stream.
-type OnceStreamPosition struct {
-	Stream uint64                 // a keyed hash of the publisher's secret stream name
-	N      uint64                 // the publication's number in its stream, starting at 1
-	After  []OnceStreamDependency // the most recent workers that accepted earlier publications of the stream
-	// the highest stream position accepted by workers that are too old to be listed in After
+// OnceSequencePosition places a publication in its publisher's sequence.
+type OnceSequencePosition struct {
+	Sequence uint64                   // a keyed hash of the publisher's secret sequence name
+	N        uint64                   // the publication's number in its sequence, starting at 1
+	After    []OnceSequenceDependency // the most recent workers that accepted earlier publications of the sequence
+	// the highest number in the sequence accepted by workers that are too old to be listed in After
 	Older uint64
 }
 
@@ -52,16 +52,16 @@ type HistoryTruncation struct {
 	// EvictedUpToStamp is the highest HistoryRecord.Stamp of the events that may be missing
 	// although they fit the history's limits, or 0 if none are.
 	EvictedUpToStamp int64
-	// LastDropped lists the latest publication that the history has dropped of each x_once stream.
-	// It may be nil, and is a pointer so that the type stays comparable.
+	// LastDropped lists the latest publication that the history has dropped of each publisher
+	// sequence. It may be nil, and is a pointer so that the type stays comparable.
 	LastDropped *[]PublicationKey
 }
 
 // HasDropped reports whether the history has dropped an x_once publication, or a later one of its
-// stream.
+// sequence.
 func (t HistoryTruncation) HasDropped(k PublicationKey) bool {
 	return t.LastDropped != nil && slices.ContainsFunc(*t.LastDropped, func(last PublicationKey) bool {
-		return last.Stream == k.Stream && last.N >= k.N
+		return last.Sequence == k.Sequence && last.N >= k.N
 	})
 }
 
@@ -69,21 +69,21 @@ func (t HistoryTruncation) HasDropped(k PublicationKey) bool {
 // publications. The publication id cannot serve this purpose with x_once, because a client can
 // choose the id while the cluster has nodes of release 0.3.
 type PublicationKey struct {
-	Stream uint64 // the hash of the x_once stream, as in OnceStreamPosition.Stream; 0 without x_once
-	N      uint64 // the number in the x_once stream; without x_once, the publication's random id
+	Sequence uint64 // the hash of the publisher sequence, as in OnceSequencePosition.Sequence; 0 without x_once
+	N        uint64 // the number in the publisher sequence; without x_once, the publication's random id
 }
 
 // Key returns the key of a publication.
 func (f *Frame) Key() PublicationKey {
-	if f.Flags&FlagOnceStream != 0 {
-		return PublicationKey{f.Once.Stream, f.Once.N}
+	if f.Flags&FlagOnceSequence != 0 {
+		return PublicationKey{f.Once.Sequence, f.Once.N}
 	}
 	return PublicationKey{N: f.ID}
 }
 
 // Compare orders keys.
 func (k PublicationKey) Compare(other PublicationKey) int {
-	return cmp.Or(cmp.Compare(k.Stream, other.Stream), cmp.Compare(k.N, other.N))
+	return cmp.Or(cmp.Compare(k.Sequence, other.Sequence), cmp.Compare(k.N, other.N))
 }
 
 // Source returns the worker that gave the publication its sequence number. The frame must have
@@ -108,8 +108,8 @@ func appendSequenceFields(dst []byte, f *Frame) []byte {
 		dst = appendUint(dst, f.Number)
 	}
 
-	if o := &f.Once; f.Flags&FlagOnceStream != 0 {
-		dst = appendUint(dst, o.Stream)
+	if o := &f.Once; f.Flags&FlagOnceSequence != 0 {
+		dst = appendUint(dst, o.Sequence)
 		dst = appendUint(dst, o.N)
 		dst = appendUint(dst, o.Older)
 		dst = append(dst, byte(len(o.After)))
@@ -131,13 +131,13 @@ func (r *Reader) readSequenceFields(f *Frame) {
 		f.Number = r.ReadUint(any)
 	}
 
-	if o := &f.Once; f.Flags&FlagOnceStream != 0 {
-		o.Stream = r.ReadUint(any)
+	if o := &f.Once; f.Flags&FlagOnceSequence != 0 {
+		o.Sequence = r.ReadUint(any)
 		o.N = r.ReadUint(any)
 		o.Older = r.ReadUint(any)
 		o.After = o.After[:0]
-		for n := r.ReadUint(MaxOnceStreamDependencies); n > 0; n-- {
-			o.After = append(o.After, OnceStreamDependency{
+		for n := r.ReadUint(MaxOnceSequenceDependencies); n > 0; n-- {
+			o.After = append(o.After, OnceSequenceDependency{
 				Source{r.ReadUint(any), uint8(r.ReadUint(topics.MaxWorkers - 1))}, r.ReadUint(any), r.ReadUint(any),
 			})
 		}

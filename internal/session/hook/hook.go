@@ -65,6 +65,6 @@ type Verdict struct {
 
 // Hook evaluates messages. Only one worker calls it, for one message at a time. It must not block.
 type Hook interface {
-	// Judge evaluates m, and returns how the router must treat it.
-	Judge(m *Message) Verdict
+	// Evaluate evaluates m, and returns how the router must treat it.
+	Evaluate(m *Message) Verdict
 }

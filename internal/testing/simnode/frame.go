@@ -40,7 +40,7 @@ func observeStep(w *worker.Worker, index int, report func(Frame)) func(*worker.I
 		}
 		f := Frame{Worker: index, Node: in.Node, Publication: id}
 		f.Owed, f.Optional = w.Owed(in.Bytes)
-		if frame.Parse(in.Bytes) == nil && frame.Flags&wire.FlagOnceStream != 0 {
+		if frame.Parse(in.Bytes) == nil && frame.Flags&wire.FlagOnceSequence != 0 {
 			f.Repeater = frame.From.Session
 		}
 		f.IsOrphaned = frame.IsOrphanedTestament()

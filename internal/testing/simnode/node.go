@@ -27,11 +27,11 @@ const maxTemplateRealms = 64
 type Config struct {
 	Name string
 	Zone string // the node's zone; "" for none
-	// Life is the node's first incarnation.
-	Life     gossip.Life
-	LinkAddr string
-	Loops    []transport.Loop // the event loops, one for each worker
-	Log      *slog.Logger     // the node's logger; nil discards the log
+	// Incarnation is the node's first incarnation.
+	Incarnation gossip.Incarnation
+	LinkAddr    string
+	Loops       []transport.Loop // the event loops, one for each worker
+	Log         *slog.Logger     // the node's logger; nil discards the log
 
 	Realms []string // the names of the realms and realm templates; nil means realm1
 	// The following four settings apply to the realms that are not templates. Rules authorizes
@@ -80,7 +80,7 @@ type Config struct {
 	// The following callbacks run on the first loop.
 	Ready func() // is called when a real node would open its client ports
 	// is called with a new incarnation, which a real node would store in its data directory
-	Reborn       func(gossip.Life)
+	Reborn       func(gossip.Incarnation)
 	Tags         func(swim.Tags) // is called with the tags that membership would advertise
 	Announce     func(version uint64)
 	PeersChanged func()
@@ -106,7 +106,7 @@ type Node struct {
 	name        string
 	workers     int
 	realms      *route.Realms
-	incarnation gossip.Life
+	incarnation gossip.Incarnation
 	failure     error
 }
 
@@ -123,18 +123,18 @@ func New(c Config) *Node {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	cfg.Zone = c.Zone
-	n := &Node{name: c.Name, workers: len(c.Loops), incarnation: c.Life}
+	n := &Node{name: c.Name, workers: len(c.Loops), incarnation: c.Incarnation}
 	n.realms, err = realms(&c)
 	if err != nil {
 		panic(err)
 	}
 	p := node.Components{
-		Config: cfg, Log: c.Log, Incarnation: c.Life, LinkAddr: c.LinkAddr, Realms: n.realms, Loops: c.Loops,
+		Config: cfg, Log: c.Log, Incarnation: c.Incarnation, LinkAddr: c.LinkAddr, Realms: n.realms, Loops: c.Loops,
 		Overrides: node.Overrides{Worker: c.Worker, Tables: c.Tables, Gossip: c.Gossip, Link: c.Link},
 		Environment: node.Environment{
 			NewRandom: func() func() uint64 { return Random(c.Rand()) }, WallMillis: c.Wall,
 			OpenPorts: orNoop(c.Ready), PeersChanged: orNoop(c.PeersChanged), SubmitBackgroundJob: c.Background,
-			SaveIncarnation: func(incarnation gossip.Life) error {
+			SaveIncarnation: func(incarnation gossip.Incarnation) error {
 				n.incarnation = incarnation
 				if c.Reborn != nil {
 					c.Reborn(incarnation)
@@ -262,8 +262,8 @@ func (n *Node) Workers() int { return n.workers }
 // Realms returns the node's realms.
 func (n *Node) Realms() *route.Realms { return n.realms }
 
-// Life returns the node's current incarnation.
-func (n *Node) Life() gossip.Life { return n.incarnation }
+// Incarnation returns the node's current incarnation.
+func (n *Node) Incarnation() gossip.Incarnation { return n.incarnation }
 
 // Failure returns the error that forces the node to exit, or nil.
 func (n *Node) Failure() error {

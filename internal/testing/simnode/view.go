@@ -63,8 +63,8 @@ func (n *Node) View() View {
 	for i := range n.workers {
 		v.Waiting += n.Backlog(i)
 	}
-	for m := range c.Members {
-		v.Peers = append(v.Peers, viewOf(m))
+	for p := range c.Peers {
+		v.Peers = append(v.Peers, viewOf(p))
 	}
 	return v
 }
@@ -73,23 +73,23 @@ func (n *Node) View() View {
 // call.
 func (n *Node) EachPeer(f func(*PeerView)) {
 	var v PeerView
-	for m := range n.Cluster().Members {
-		v = viewOf(m)
+	for p := range n.Cluster().Peers {
+		v = viewOf(p)
 		f(&v)
 	}
 }
 
-// Peer returns the peer with a name.
-func (n *Node) Peer(name string) (v PeerView, found bool) {
-	if m := n.Cluster().Member(name); m != nil {
-		return viewOf(m), true
+// PeerView returns the peer with a name.
+func (n *Node) PeerView(name string) (v PeerView, found bool) {
+	if p := n.Cluster().Peer(name); p != nil {
+		return viewOf(p), true
 	}
 	return v, false
 }
 
-func viewOf(m *cluster.Member) PeerView {
-	l := m.Link()
-	info := m.Info()
+func viewOf(p *cluster.Peer) PeerView {
+	l := p.Link()
+	info := p.Info()
 	kind, _ := l.Path()
 	return PeerView{
 		Info:      info,
@@ -97,7 +97,7 @@ func viewOf(m *cluster.Member) PeerView {
 		State:     info.State,
 		Path:      l.State(),
 		Kind:      kind,
-		Lingers:   m.Lingers(),
+		Lingers:   p.Lingers(),
 		Full:      l.Full(),
 		Suspected: l.Suspected(),
 	}
@@ -105,8 +105,8 @@ func viewOf(m *cluster.Member) PeerView {
 
 // EachLane calls f with the state of each lane of the link to the peer in a slot.
 func (n *Node) EachLane(slot route.NodeSlot, f func(lane int, x link.LaneStatus)) {
-	for m := range n.Cluster().Members {
-		if l := m.Link().Link(); m.Info().Slot == slot {
+	for p := range n.Cluster().Peers {
+		if l := p.Link().Link(); p.Info().Slot == slot {
 			for i := range l.Lanes() {
 				f(i, l.Lane(i))
 			}

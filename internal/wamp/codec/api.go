@@ -133,13 +133,13 @@ type Options struct {
 	RetainFor uint64
 	// the id of the subscription or registration that the router revokes
 	Subscription, Registration uint64
-	// the x_once stream's name, and x_after (the receipt of an earlier publication)
-	Stream, After []byte
+	// the publisher sequence's name, and x_after (the receipt of an earlier publication)
+	Sequence, After []byte
 	// Shard is the value of the REGISTER option x_shard.
 	Shard []byte
 	RKey  uint64 // the hash of the routing key (rkey), which is never 0
 	// the publication's sequence number in the option x_once, which deduplicates publications
-	StreamNumber                     uint64
+	OnceNumber                       uint64
 	Exclude, Eligible                []uint64
 	ExcludeAuthID, ExcludeAuthRole   [][]byte
 	EligibleAuthID, EligibleAuthRole [][]byte

@@ -7,7 +7,7 @@ import (
 )
 
 func TestPublishOptionsOfARepeat(t *testing.T) {
-	o := &PublishOptions{Acknowledge: true, OnceStream: "ab", OnceSequenceNumber: 7, AfterReceipt: "r"}
+	o := &PublishOptions{Acknowledge: true, OnceSequence: "ab", OnceSequenceNumber: 7, AfterReceipt: "r"}
 	want := `[16,1,{"acknowledge":true,"x_once":["ab",7],"x_after":"r"},"t"]`
 	if got := string(AppendPublish(nil, wamp.JSON, 1, o, "t", Payload{})); got != want {
 		t.Errorf("got %s, want %s", got, want)

@@ -320,7 +320,7 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 	case OptAfter:
 		o.After = c.readText()
 	case OptOnce:
-		o.Stream, o.StreamNumber = c.readOnceOption()
+		o.Sequence, o.OnceNumber = c.readOnceOption()
 
 	case OptRunMode:
 		o.RunMode = c.readText()
@@ -387,24 +387,24 @@ func (r *valueReader) readIsTrue() bool {
 }
 
 // reasonInvalidOnceOption is the parse error for a value of the option x_once that is not a
-// [stream, number] pair.
+// [sequence, number] pair.
 const reasonInvalidOnceOption = "[stream name, number] expected"
 
-// readOnceOption reads the value of the option x_once, which is the list [stream name, sequence
+// readOnceOption reads the value of the option x_once, which is the list [sequence name, sequence
 // number]. The name is a string or binary data.
-func (r *valueReader) readOnceOption() (stream []byte, n uint64) {
+func (r *valueReader) readOnceOption() (sequence []byte, n uint64) {
 	it := r.beginList()
 	if r.ok() && r.nextEntry(&it) {
 		if at := r.offset; r.serializer != wamp.JSON && r.nextMayBeBinary() {
 			r.validateAndSkipValue(1)
-			stream = r.input[at:r.offset]
+			sequence = r.input[at:r.offset]
 		} else {
-			stream = r.readText()
+			sequence = r.readText()
 		}
 		if r.ok() && r.nextEntry(&it) {
 			n = r.readUint()
 			if r.ok() && !r.nextEntry(&it) {
-				return stream, n
+				return sequence, n
 			}
 		}
 	}

@@ -186,7 +186,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.PublisherAuthID, o.PublisherAuthRole, o.CallerAuthID, o.CallerAuthRole, o.RunMode,
 		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Has&OptPresence != 0,
 		o.Owner,
-		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.RetainFor, o.Volatile, o.Shard,
+		[]any{string(o.Sequence), o.OnceNumber}, o.After, o.RetainRequired, o.RetainFor, o.Volatile, o.Shard,
 		o.LateResponse, o.TimedOut, o.Rotate, o.Corrections, o.Correction, o.Version, o.Original, o.Cleared,
 		o.Missing, o.Early}
 	return func(yield func(Opt, any) bool) {

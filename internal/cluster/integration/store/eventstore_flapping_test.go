@@ -35,7 +35,7 @@ func (f *flappingLinks) run(d time.Duration) {
 				continue
 			}
 			peer := f.ownerOf(c.Remote)
-			if a.Member(peer).Machine().State() != link.Up {
+			if a.Peer(peer).Machine().State() != link.Up {
 				continue
 			}
 			f.upFor[peer] += flappingLatency / 2

@@ -42,7 +42,7 @@ func keptTopics(b *testing.B, sessions, each int) {
 	w := newResumeWorld(b, 2, "a", "b", "c")
 	phase := func(name string, do func()) {
 		var longest time.Duration
-		w.AroundTurn = func(turn func()) {
+		w.AroundIteration = func(turn func()) {
 			start := threadTime()
 			turn()
 			longest = max(longest, threadTime()-start)

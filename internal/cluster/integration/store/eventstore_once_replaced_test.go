@@ -19,7 +19,7 @@ func TestRetryDuringTheHandshakeOfANewIncarnation(t *testing.T) {
 
 	old := w.node("b")
 	w.Loops = slices.DeleteFunc(w.Loops, func(l *simtest.Loop) bool { return l.Node == old })
-	w.Configure = func(c *simnode.Config) { c.Life.Epoch++ }
+	w.Configure = func(c *simnode.Config) { c.Incarnation.Epoch++ }
 	w.Start("b", 1)
 	w.Run()
 

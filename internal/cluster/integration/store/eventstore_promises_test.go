@@ -160,7 +160,7 @@ func TestReplayWaitsForUnnamedPredecessors(t *testing.T) {
 		sub := w.subscriber("c", "t")
 		sub.close()
 		for i := range 2 {
-			pub := &oncePublisher{w: w, stream: fmt.Sprint(onceStreamName, i)}
+			pub := &oncePublisher{w: w, sequence: fmt.Sprint(onceSequenceName, i)}
 			for n, topic := range []string{"t", "u", "u", "u", "t"} {
 				pub.connect(names[n])
 				pub.publish(topic, 10*i+n+1)

@@ -155,7 +155,7 @@ func TestManyReadersCatchUpTogetherInShortSteps(t *testing.T) {
 	w.Latency = roundTrip / 2
 	loop := w.node("a").Loops[0]
 	last := missed
-	w.AroundTurn = func(turn func()) {
+	w.AroundIteration = func(turn func()) {
 		before := loop.Sent
 		turn()
 		if loop.Sent-before > 10_000 {

@@ -37,7 +37,7 @@ func TestReplayOfPublishersBehindALoadBalancer(t *testing.T) {
 				i := random.IntN(publisherCount)
 				topic := []string{"t", "u"}[random.IntN(2)]
 				p := &publishers[i]
-				p.w, p.stream = w, fmt.Sprint("stream ", i)
+				p.w, p.sequence = w, fmt.Sprint("stream ", i)
 				numbers[i]++
 				n := i*perPublisher + numbers[i]
 				after := map[string]any{"valid": p.receipt, "invalid": "damaged"}[receipts]

@@ -21,7 +21,7 @@ func TestResumeWithAnOldLargePosition(t *testing.T) {
 			writer := &oncePublisher{w: w}
 			writer.connect(test.publishingNode)
 			write := func(n int) {
-				writer.stream = fmt.Sprint(onceStreamName, n)
+				writer.sequence = fmt.Sprint(onceSequenceName, n)
 				writer.publish("chat", n)
 			}
 

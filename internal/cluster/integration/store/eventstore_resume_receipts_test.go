@@ -15,7 +15,7 @@ func (p *oncePublisher) publishBatch(topic string, values ...int) (receipts []an
 	first := p.request + 1
 	for _, n := range values {
 		p.queue(wamp.Publish, codec.Dict{
-			{Key: "acknowledge", Value: true}, {Key: "x_once", Value: []any{onceStreamName, n}},
+			{Key: "acknowledge", Value: true}, {Key: "x_once", Value: []any{onceSequenceName, n}},
 		}, topic, []any{n, ""})
 	}
 	for request := first; request <= p.request; request++ {
@@ -159,7 +159,7 @@ func TestReplayWaitsForASourceThatIsItselfWaiting(t *testing.T) {
 	}
 	pub.connect("b")
 	pub.publish("t", backlog+1)
-	second := &oncePublisher{w: w, stream: "0123456789abcdef0123456789abcdef"}
+	second := &oncePublisher{w: w, sequence: "0123456789abcdef0123456789abcdef"}
 	for i, node := range []string{"b", "a"} {
 		second.connect(node)
 		second.publish("t", backlog+2+i)

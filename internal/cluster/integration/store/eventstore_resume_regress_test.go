@@ -122,7 +122,7 @@ func TestCopyOfANodeThatKeptTheSubscriptionLate(t *testing.T) {
 }
 
 // b takes a higher epoch, so it still has c's subscriptions but a new link. The repeat must not be
-// queued without its stream.
+// queued without its sequence.
 func TestRepeatBeforeTheLinkIsUp(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a", "b", "c")
@@ -135,7 +135,7 @@ func TestRepeatBeforeTheLinkIsUp(t *testing.T) {
 	pub.publish("t", 1, 2)
 	pub.connect("b")
 	w.Hold("c", "b")
-	w.node("b").OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 5}})
+	w.node("b").OnMembership(swim.Event{Kind: swim.EvGhost, Incarnation: swim.Incarnation{Epoch: 5}})
 	w.Advance(100 * time.Millisecond)
 	pub.emit("t", 1, 0)
 	w.Release("c", "b")
@@ -279,7 +279,7 @@ func TestLinkComesUpTwiceAfterARestart(t *testing.T) {
 
 // Only seen tells that the client has had event 2, and it has had it through a subscription that it
 // no longer holds.
-func TestStreamOrderOutlivesASubscription(t *testing.T) {
+func TestSequenceOrderOutlivesASubscription(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a", "b")
 	sub := w.subscriber("b", "t", "u")

@@ -203,7 +203,7 @@ func TestSurveyBeforeLastAcknowledgementIsNotFinal(t *testing.T) {
 	pub.publish("t", 1)
 	sub.close()
 	b := w.node("b")
-	b.Cluster().Roster().LinkDown(w.Now, b.Member("a").Slot()) // only b considers a unreachable
+	b.Cluster().Roster().LinkDown(w.Now, b.Peer("a").Slot()) // only b considers a unreachable
 	b.Loops[0].Wake()
 	w.Hold("a", "b")
 	w.Hold("c", "b")

@@ -27,8 +27,8 @@ type youngHandler struct {
 	origin int64
 }
 
-func (h youngHandler) Turn(now int64) (next int64, again bool) {
-	next, again = h.Handler.Turn(now - h.origin)
+func (h youngHandler) EndIteration(now int64) (next int64, again bool) {
+	next, again = h.Handler.EndIteration(now - h.origin)
 	if next != 0 {
 		next += h.origin
 	}

@@ -287,13 +287,13 @@ func (s *session) publish(topic string, values ...int) {
 	}
 }
 
-const onceStreamName = "5f3c1a9e7b2d4c6e8a0f1b3d5e7c9a2b"
+const onceSequenceName = "5f3c1a9e7b2d4c6e8a0f1b3d5e7c9a2b"
 
-// oncePublisher publishes with x_once. A value is its own number in the stream.
+// oncePublisher publishes with x_once. A value is its own number in the sequence.
 type oncePublisher struct {
 	*session
 	w              *resumeWorld
-	stream         string // onceStreamName by default
+	sequence       string // onceSequenceName by default
 	receipt, after any
 	options        codec.Dict // further options of each publication
 }
@@ -307,7 +307,7 @@ func (p *oncePublisher) connect(node string) {
 }
 
 func (p *oncePublisher) emit(topic string, n, padding int) uint64 {
-	options := []codec.DictEntry{{Key: "x_once", Value: []any{cmp.Or(p.stream, onceStreamName), n}}}
+	options := []codec.DictEntry{{Key: "x_once", Value: []any{cmp.Or(p.sequence, onceSequenceName), n}}}
 	if p.after != nil {
 		options = append(options, codec.DictEntry{Key: "x_after", Value: p.after})
 		p.after = nil

@@ -48,7 +48,7 @@ func TestRetainedAndOnceEventsAreNeverVolatile(t *testing.T) {
 
 	p := w.session("a", 0)
 	p.await(p.emit("room", 1, 0, volatileOption, codec.DictEntry{Key: "retain", Value: true}))
-	p.await(p.emit("room", 2, 0, volatileOption, codec.DictEntry{Key: "x_once", Value: []any{onceStreamName, 1}}))
+	p.await(p.emit("room", 2, 0, volatileOption, codec.DictEntry{Key: "x_once", Value: []any{onceSequenceName, 1}}))
 	page.connect("b")
 
 	page.has("1 2")

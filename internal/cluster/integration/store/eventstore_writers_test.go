@@ -13,7 +13,7 @@ func TestRetriesOfAThousandWritersArriveOnce(t *testing.T) {
 	publishAll := func(node string, number, firstValue int) {
 		p := w.session(node, 0)
 		for i := range writers {
-			once := codec.DictEntry{Key: "x_once", Value: []any{fmt.Sprint(onceStreamName, i), number}}
+			once := codec.DictEntry{Key: "x_once", Value: []any{fmt.Sprint(onceSequenceName, i), number}}
 			p.emit("room", firstValue+i, 0, once)
 		}
 		p.await(p.request)

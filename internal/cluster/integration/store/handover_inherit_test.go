@@ -50,15 +50,15 @@ func TestOwnTestamentIsNotInherited(t *testing.T) {
 		client.Loop.Reset(client.Conn)
 		w.Run()
 		if restarted {
-			a.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 7}})
+			a.OnMembership(swim.Event{Kind: swim.EvGhost, Incarnation: swim.Incarnation{Epoch: 7}})
 			w.Advance(2 * time.Second)
 		}
 		handOver(testament)
 		w.Kill(w.Nodes[1])
 		w.SetMember(a, w.Nodes[1], false)
 		w.Advance(10 * time.Minute)
-		if *published != 1 || restarted == (a.Life().Epoch == 1) {
-			t.Errorf("the testament was published %d times, at epoch %d", *published, a.Life().Epoch)
+		if *published != 1 || restarted == (a.Incarnation().Epoch == 1) {
+			t.Errorf("the testament was published %d times, at epoch %d", *published, a.Incarnation().Epoch)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func addTestament(client *simtest.Client, holder *simtest.Node) (testament *tabl
 	_, p := codec.AppendPayload(nil, simtest.Serializer, []any{"t.end", []any{"gone"}}, nil)
 	client.Send(codec.AppendCall(nil, simtest.Serializer, 1, nil, "wamp.session.add_testament", p))
 	w.Advance(time.Second)
-	owner := holder.Member(client.Loop.Node.Name()).Info()
+	owner := holder.Peer(client.Loop.Node.Name()).Info()
 	holder.Cluster().Directory().EachTestament(owner.Slot, func(id uint64, element string) {
 		testament = &tables.HandoffItem{
 			Element: element,

@@ -252,10 +252,10 @@ func TestScaleInPastAStalledNodeFailsAndLeavesANotice(t *testing.T) {
 	for _, n := range leaving { // that news arrives after the refused connections
 		stalled.Later(0, func() {
 			stalled.Cluster().OnMembership(swim.Event{
-				Kind: swim.EvMember,
-				Name: n.Name(),
-				Life: swim.Life(n.Life()),
-				Left: true,
+				Kind:        swim.EvMember,
+				Name:        n.Name(),
+				Incarnation: n.Incarnation(),
+				Left:        true,
 			})
 		})
 	}

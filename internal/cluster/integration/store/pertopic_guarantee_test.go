@@ -336,9 +336,9 @@ func TestNodeThatReturnsWithItsDiskGetsOnlyWhatHasChanged(t *testing.T) {
 	}
 	w.stop(w.live[1])
 	w.publishVia(w.live[0], "new")
-	before := w.live[0].Member("b").Link().Stats().BytesOut
+	before := w.live[0].Peer("b").Link().Stats().BytesOut
 	w.start("b")
-	if sent := w.live[0].Member("b").Link().Stats().BytesOut - before; sent > 50<<10 {
+	if sent := w.live[0].Peer("b").Link().Stats().BytesOut - before; sent > 50<<10 {
 		t.Errorf("%d bytes were sent for one changed topic of 10 KiB", sent)
 	}
 	w.stop(w.live[0])

@@ -118,7 +118,7 @@ func checkJoins(t *testing.T, random *rand.Rand, crash bool) {
 			w.Advance(time.Duration(random.IntN(3000)) * time.Microsecond)
 			release(false)
 		default:
-			w.Loops[random.IntN(len(w.Loops))].Turn()
+			w.Loops[random.IntN(len(w.Loops))].RunIteration()
 		}
 		for _, j := range joiners {
 			if j.before == nil && j.subscription != 0 {

@@ -104,7 +104,7 @@ func TestResultCountsAfterItsSubscriptionBecomesKept(t *testing.T) {
 	expect(t, c.got, "1", "2")
 }
 
-func TestFloorSparesTheStreamsOtherTopics(t *testing.T) {
+func TestFloorSparesTheSequencesOtherTopics(t *testing.T) {
 	const other = "app.other"
 	w := newWorld(t, route.TopicLimits{Events: 50}, 0, "a", "b", "c")
 	p := w.join(w.live[0], 0, tenant)

@@ -84,7 +84,7 @@ func TestPastIsNotRepeatedByALinkThatComesUpLater(t *testing.T) {
 	p := w.join(source, 0, tenant)
 
 	w.Hold(reader.Name(), source.Name())
-	source.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 9}})
+	source.OnMembership(swim.Event{Kind: swim.EvGhost, Incarnation: swim.Incarnation{Epoch: 9}})
 	w.Advance(100 * time.Millisecond)
 	p.send(wamp.Publish, dict{}, room, []string{"1"})
 	w.Advance(10 * time.Millisecond)

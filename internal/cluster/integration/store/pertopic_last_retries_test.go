@@ -10,7 +10,7 @@ import (
 )
 
 // A node crashes before it records the event "2". The subscriber's worker does not remember it, but
-// has seen a later event of its stream.
+// has seen a later event of its sequence.
 func TestLastBeforeTheRetryOfAnUnrecordedEvent(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -14,7 +14,7 @@ import (
 
 func once(n int) dict { return dict{"x_once": []any{"stream", n}} }
 
-// burst sends the publications 1 to count of one stream through a node, without waiting between
+// burst sends the publications 1 to count of one sequence through a node, without waiting between
 // them.
 func (w *world) burst(n *simtest.Node, count int) {
 	c := w.join(n, 0, tenant)
@@ -284,7 +284,7 @@ func TestLossOfTwoDisksIsReported(t *testing.T) {
 	}
 }
 
-func TestLastOmitsALateCopyWhoseStreamHasLeftTheHistory(t *testing.T) {
+func TestLastOmitsALateCopyWhoseSequenceHasLeftTheHistory(t *testing.T) {
 	for _, want := range [][]string{{"x", "y"}, nil} {
 		w := newWorld(t, route.TopicLimits{Events: 2}, 0, "a", "b")
 		w.burst(w.live[0], 2)

@@ -72,7 +72,7 @@ func TestPeerThatAppearsAfterTheHandoverDoesNotMissTheNode(t *testing.T) {
 	w.Latency = 10 * time.Millisecond
 	w.boot("c")
 	w.until("a has reached c", func() bool {
-		c, _ := a.Peer("c")
+		c, _ := a.PeerView("c")
 		return c.State == gossip.Reachable
 	})
 	w.Hold("c", "a")

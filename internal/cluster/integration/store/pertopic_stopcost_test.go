@@ -269,7 +269,7 @@ func TestIsolatedNodeDoesNotSendItsWholeShareToTheFirstPeer(t *testing.T) {
 		w.SetMember(d, n, true)
 		w.SetMember(n, d, true)
 	}
-	w.until("d reaches a", func() bool { return d.Member("a").Info().Routed() })
+	w.until("d reaches a", func() bool { return d.Peer("a").Info().Routed() })
 	w.Advance(300 * time.Millisecond)
 	w.Release("b", "d")
 	w.Release("c", "d")

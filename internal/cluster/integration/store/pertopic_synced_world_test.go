@@ -100,11 +100,11 @@ func (w *diskWorld) startRelease04(name string) {
 func (w *world) announceWithoutZones(n, other *simtest.Node) {
 	n.Later(0, func() {
 		n.Cluster().OnMembership(swim.Event{
-			Kind:     swim.EvMember,
-			Name:     other.Name(),
-			Life:     swim.Life(other.Life()),
-			Alive:    true,
-			LinkAddr: other.Name(),
+			Kind:        swim.EvMember,
+			Name:        other.Name(),
+			Incarnation: other.Incarnation(),
+			Alive:       true,
+			LinkAddr:    other.Name(),
 		})
 	})
 	w.Advance(time.Second)

@@ -43,7 +43,7 @@ func newWorld(t *testing.T, limits route.TopicLimits, budget int, names ...strin
 	}
 	w.Configure = func(c *simnode.Config) {
 		c.Realms, c.TopicHistories = []string{"realm1", "tenant.*"}, histories(limits)
-		c.Life.Epoch = uint64(len(w.Nodes) + 1)
+		c.Incarnation.Epoch = uint64(len(w.Nodes) + 1)
 		c.Config = func(cfg *config.Config) { cfg.Limits.HistoryBytes = w.budget }
 		if w.disks == nil {
 			return

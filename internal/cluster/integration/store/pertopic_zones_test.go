@@ -66,11 +66,11 @@ func (w *zonedWorld) introduce(n, other *simtest.Node, asOlder bool) {
 	}
 	n.Later(0, func() {
 		n.Cluster().OnMembership(swim.Event{
-			Kind:     swim.EvMember,
-			Name:     other.Name(),
-			Life:     swim.Life(other.Life()),
-			Alive:    true,
-			LinkAddr: other.Name(),
+			Kind:        swim.EvMember,
+			Name:        other.Name(),
+			Incarnation: other.Incarnation(),
+			Alive:       true,
+			LinkAddr:    other.Name(),
 		})
 	})
 }

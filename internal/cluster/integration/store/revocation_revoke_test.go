@@ -153,7 +153,7 @@ func TestRevocationDuringLogin(t *testing.T) {
 		moderator.Loop.Handler.Received(moderator.Conn,
 			fmt.Appendf(nil, `[48,1,{},%q,[%q]]`, wamp.ProcedureRevokeUser, user))
 		for i := range turns / 2 {
-			loops[(i+1)%2].Turn()
+			loops[(i+1)%2].RunIteration()
 		}
 		moderator.Loop.Due = true
 		c.Send(fmt.Appendf(nil, `[5,%q,{}]`, w.token(user, "1")))

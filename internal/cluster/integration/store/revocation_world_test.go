@@ -40,7 +40,7 @@ func newRevocationWorld(t *testing.T, names ...string) *revocationWorld {
 	w.Configure = func(c *simnode.Config) {
 		c.Realms = []string{"realm1", shop, "tenant.*"}
 		c.TokenLifetimes = map[string]time.Duration{shop: lifetime, "tenant.*": lifetime}
-		c.Life = gossip.Life{Epoch: uint64(len(w.Nodes) + 1), Nonce: 1}
+		c.Incarnation = gossip.Incarnation{Epoch: uint64(len(w.Nodes) + 1), Nonce: 1}
 		c.Ready = func() {
 			if w.onReady != nil {
 				w.onReady(c.Name)

@@ -63,8 +63,8 @@ func newLoop(n *Node, name string, index int) *Loop {
 // Worker returns the loop's worker.
 func (l *Loop) Worker() *worker.Worker { return l.Node.Worker(l.index) }
 
-// Turn runs one loop iteration.
-func (l *Loop) Turn() {
+// RunIteration runs one loop iteration.
+func (l *Loop) RunIteration() {
 	l.Due = false
 	if l.woken {
 		l.woken = false
@@ -82,7 +82,7 @@ func (l *Loop) Turn() {
 	clear(l.spare.list)
 	l.spare.list = l.spare.list[:0]
 	l.spare.bytes = l.spare.bytes[:0]
-	next, again := l.Handler.Turn(l.world.Now)
+	next, again := l.Handler.EndIteration(l.world.Now)
 	l.Deadline = next
 	l.Due = l.Due || again
 }

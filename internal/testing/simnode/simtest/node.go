@@ -42,22 +42,22 @@ func (n *Node) SampleWithWorkers() *telemetry.Sample {
 	return s
 }
 
-// Member is a node's live view of a peer.
-type Member struct{ *cluster.Member }
+// Peer is a node's live view of a peer.
+type Peer struct{ *cluster.Peer }
 
-// Member returns the node's view of a peer, or nil if it does not know that peer.
-func (n *Node) Member(name string) *Member {
-	if m := n.Cluster().Member(name); m != nil {
-		return &Member{m}
+// Peer returns the node's view of a peer, or nil if it does not know that peer.
+func (n *Node) Peer(name string) *Peer {
+	if p := n.Cluster().Peer(name); p != nil {
+		return &Peer{p}
 	}
 	return nil
 }
 
 // State returns the state of the peer according to gossip.
-func (m *Member) State() gossip.PeerState { return m.Info().State }
+func (p *Peer) State() gossip.PeerState { return p.Info().State }
 
 // Slot returns the number by which the routing tables refer to the peer.
-func (m *Member) Slot() uint8 { return uint8(m.Info().Slot) }
+func (p *Peer) Slot() uint8 { return uint8(p.Info().Slot) }
 
 // Machine returns the state machine of the link to the peer.
-func (m *Member) Machine() *link.Machine { return m.Link().Link() }
+func (p *Peer) Machine() *link.Machine { return p.Link().Link() }

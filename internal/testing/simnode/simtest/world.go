@@ -29,8 +29,8 @@ type World struct {
 
 	// Configure changes the configuration of the nodes that are started afterwards. It may be nil.
 	Configure func(*simnode.Config)
-	// AroundTurn wraps each loop iteration, to measure it. It may be nil.
-	AroundTurn func(turn func())
+	// AroundIteration wraps each loop iteration, to measure it. It may be nil.
+	AroundIteration func(iteration func())
 
 	// The following maps are indexed by node name.
 	Skew     map[string]time.Duration // the offset of each node's wall clock
@@ -97,7 +97,8 @@ func (w *World) Start(name string, workers int) *Node {
 		return true
 	}, PeersChanged: func() {}}
 	c := simnode.Config{
-		Name: name, Life: gossip.Life{Epoch: 1, Nonce: uint64(len(w.Nodes) + 1)}, Rules: allowAll, Rand: w.Random,
+		Name: name, Incarnation: gossip.Incarnation{Epoch: 1, Nonce: uint64(len(w.Nodes) + 1)}, Rules: allowAll,
+		Rand:         w.Random,
 		Wall:         func() int64 { return w.wall(name) },
 		Background:   func(job func()) bool { return n.Background(job) },
 		PeersChanged: func() { n.PeersChanged() },
@@ -145,7 +146,7 @@ func (w *World) wall(name string) int64 {
 func (w *World) SetMember(n, other *Node, alive bool) {
 	n.Later(0, func() {
 		n.Cluster().OnMembership(swim.Event{
-			Kind: swim.EvMember, Name: other.Name(), Life: swim.Life(other.Life()), Alive: alive,
+			Kind: swim.EvMember, Name: other.Name(), Incarnation: other.Incarnation(), Alive: alive,
 			LinkAddr: other.Name(), Traits: other.Tags().Traits,
 			Zone: other.Tags().Zone, Directory: other.Tags().Directory,
 		})
@@ -170,10 +171,10 @@ func (w *World) Run() {
 		for _, l := range w.Loops {
 			if l.Due || l.woken || (l.Deadline != 0 && l.Deadline <= w.Now) {
 				idle = false
-				if w.AroundTurn != nil {
-					w.AroundTurn(l.Turn)
+				if w.AroundIteration != nil {
+					w.AroundIteration(l.RunIteration)
 				} else {
-					l.Turn()
+					l.RunIteration()
 				}
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// In a room with many writers, every reader tracks the same streams in the same states. A worker
+// In a room with many writers, every reader tracks the same sequences in the same states. A worker
 // therefore stores equal states once, and its readers refer to them by handle. Sharing compares
 // values, so it changes no verdict, and it also works for readers that have joined late or resumed.
 //
@@ -14,29 +14,31 @@ import (
 // handle for that of the draft's value.
 
 const (
-	// defaultMinStreamsToShare is the number of streams from which a reader shares its states.
+	// defaultMinSequencesToShare is the number of sequences from which a reader shares its states.
 	// Below it, changing them in place is cheaper.
-	defaultMinStreamsToShare = 16
+	defaultMinSequencesToShare = 16
 	// maxSpareStates is how many released states a table keeps for reuse. It covers one compaction
-	// of a streamList.
+	// of a sequenceList.
 	maxSpareStates = 256
 )
 
-func (s *Store) minStreamsToShare() int { return cmp.Or(s.config.StepLimit, defaultMinStreamsToShare) }
+func (s *Store) minSequencesToShare() int {
+	return cmp.Or(s.config.StepLimit, defaultMinSequencesToShare)
+}
 
-// stateHandle is an index in streamTable.states.
+// stateHandle is an index in sequenceTable.states.
 type stateHandle uint32
 
 const noState stateHandle = 0
 
 type storedState struct {
-	onceStreamState
+	onceSequenceState
 	refCount uint32
 	isShared bool // other readers may hold the state, or find it by its value
 }
 
-// streamTable holds the stream states of all readers of a store.
-type streamTable struct {
+// sequenceTable holds the sequence states of all readers of a store.
+type sequenceTable struct {
 	states      []*storedState // nil for noState and for freeHandles
 	freeHandles []stateHandle
 	spares      []*storedState
@@ -45,16 +47,16 @@ type streamTable struct {
 	lastShared   stateHandle    // the latest result of share, which the next reader probably needs too
 	countByID    map[uint64]int // the number of states with each idInPositions
 
-	draft       onceStreamState
+	draft       onceSequenceState
 	draftRanges [maxSkippedRanges]skippedRange
 }
 
 // get returns a state that the caller must not change.
-func (t *streamTable) get(h stateHandle) *onceStreamState { return &t.states[h].onceStreamState }
+func (t *sequenceTable) get(h stateHandle) *onceSequenceState { return &t.states[h].onceSequenceState }
 
 // edit returns a state that the caller may change, except for its ids, and must then pass to
 // commit.
-func (t *streamTable) edit(h stateHandle) *onceStreamState {
+func (t *sequenceTable) edit(h stateHandle) *onceSequenceState {
 	if t.states[h].isShared {
 		return t.draftOf(t.get(h))
 	}
@@ -62,7 +64,7 @@ func (t *streamTable) edit(h stateHandle) *onceStreamState {
 }
 
 // draftOf returns a copy of x that is valid until the next call.
-func (t *streamTable) draftOf(x *onceStreamState) *onceStreamState {
+func (t *sequenceTable) draftOf(x *onceSequenceState) *onceSequenceState {
 	t.draft = *x
 	if x.skippedRanges != nil {
 		t.draft.skippedRanges = append(t.draftRanges[:0], x.skippedRanges...)
@@ -71,7 +73,7 @@ func (t *streamTable) draftOf(x *onceStreamState) *onceStreamState {
 }
 
 // spaceForRanges returns an empty slice for the first ranges of a state that is being edited.
-func (t *streamTable) spaceForRanges(x *onceStreamState) []skippedRange {
+func (t *sequenceTable) spaceForRanges(x *onceSequenceState) []skippedRange {
 	if x == &t.draft {
 		return t.draftRanges[:0]
 	}
@@ -79,7 +81,7 @@ func (t *streamTable) spaceForRanges(x *onceStreamState) []skippedRange {
 }
 
 // commit exchanges the handle old, which may be noState, for one of a state that equals x.
-func (t *streamTable) commit(old stateHandle, x *onceStreamState, shares bool) (h stateHandle) {
+func (t *sequenceTable) commit(old stateHandle, x *onceSequenceState, shares bool) (h stateHandle) {
 	switch {
 	case shares:
 		h = t.share(x)
@@ -96,7 +98,7 @@ func (t *streamTable) commit(old stateHandle, x *onceStreamState, shares bool) (
 }
 
 // share returns a new reference to a shared state that equals x.
-func (t *streamTable) share(x *onceStreamState) stateHandle {
+func (t *sequenceTable) share(x *onceSequenceState) stateHandle {
 	h := t.lastShared
 	if !t.holds(h, x) {
 		h = t.sharedByHash[x.hash()]
@@ -110,11 +112,11 @@ func (t *streamTable) share(x *onceStreamState) stateHandle {
 	return h
 }
 
-func (t *streamTable) holds(h stateHandle, x *onceStreamState) bool {
+func (t *sequenceTable) holds(h stateHandle, x *onceSequenceState) bool {
 	return h != noState && t.get(h).equals(x)
 }
 
-func (t *streamTable) addShared(x *onceStreamState) stateHandle {
+func (t *sequenceTable) addShared(x *onceSequenceState) stateHandle {
 	h := t.add(x)
 	t.states[h].isShared = true
 	t.sharedByHash[x.hash()] = h
@@ -123,7 +125,7 @@ func (t *streamTable) addShared(x *onceStreamState) stateHandle {
 }
 
 // add stores a copy of x with one reference.
-func (t *streamTable) add(x *onceStreamState) stateHandle {
+func (t *sequenceTable) add(x *onceSequenceState) stateHandle {
 	if t.states == nil {
 		t.states = []*storedState{noState: nil}
 		t.sharedByHash = map[uint64]stateHandle{}
@@ -134,7 +136,7 @@ func (t *streamTable) add(x *onceStreamState) stateHandle {
 	if !ok {
 		stored = new(storedState)
 	}
-	*stored = storedState{onceStreamState: *x, refCount: 1}
+	*stored = storedState{onceSequenceState: *x, refCount: 1}
 	stored.skippedRanges = slices.Clone(x.skippedRanges)
 
 	h, ok := popLast(&t.freeHandles)
@@ -148,14 +150,14 @@ func (t *streamTable) add(x *onceStreamState) stateHandle {
 }
 
 // release gives up one reference.
-func (t *streamTable) release(h stateHandle) {
+func (t *sequenceTable) release(h stateHandle) {
 	t.states[h].refCount--
 	if t.states[h].refCount == 0 {
 		t.remove(h)
 	}
 }
 
-func (t *streamTable) remove(h stateHandle) {
+func (t *sequenceTable) remove(h stateHandle) {
 	x := t.states[h]
 	t.states[h] = nil
 	t.freeHandles = append(t.freeHandles, h)
@@ -178,7 +180,7 @@ func (t *streamTable) remove(h stateHandle) {
 	}
 
 	if len(t.countByID) == 0 {
-		*t = streamTable{} // Go maps never shrink
+		*t = sequenceTable{} // Go maps never shrink
 	}
 }
 
@@ -193,12 +195,12 @@ func popLast[T any](list *[]T) (last T, ok bool) {
 	return last, true
 }
 
-func (s *onceStreamState) equals(x *onceStreamState) bool {
-	return s.streamProgress == x.streamProgress && slices.Equal(s.skippedRanges, x.skippedRanges)
+func (s *onceSequenceState) equals(x *onceSequenceState) bool {
+	return s.sequenceProgress == x.sequenceProgress && slices.Equal(s.skippedRanges, x.skippedRanges)
 }
 
 // hash needs no secret key, because a collision only prevents sharing.
-func (s *onceStreamState) hash() uint64 {
+func (s *onceSequenceState) hash() uint64 {
 	h := mixWords(0, s.id, s.idInPositions, s.highestDeliveredSeq, s.skippedAfter, s.skippedUpTo,
 		s.highestSeqSeenByClient, s.seenEventsSearchedUpTo)
 	for _, k := range s.skippedRanges {

@@ -1,16 +1,16 @@
 package eventstore
 
-// streamEntry is an x_once stream as a position lists it. Floors (floors_position.go) and skipped
-// ranges (skipped.go) have the same form.
-type streamEntry struct {
+// sequenceEntry is a publisher sequence as a position lists it. Floors (floors_position.go) and
+// skipped ranges (skipped.go) have the same form.
+type sequenceEntry struct {
 	id                        uint64
 	highestDeliveredSeq       uint64
 	skippedAfter, skippedUpTo uint64
 	lastUsedAt                int64
 }
 
-func (e streamEntry) progress() streamProgress {
-	return streamProgress{
+func (e sequenceEntry) progress() sequenceProgress {
+	return sequenceProgress{
 		id:                  e.id,
 		idInPositions:       e.id,
 		highestDeliveredSeq: e.highestDeliveredSeq,
@@ -19,33 +19,34 @@ func (e streamEntry) progress() streamProgress {
 	}
 }
 
-func (r *SessionReader) appendOnceStreams(e *messageEncoder) {
+func (r *SessionReader) appendOnceSequences(e *messageEncoder) {
 	s := r.store
-	streamCount, floorSlots := r.streamsForPosition()
+	sequenceCount, floorSlots := r.sequencesForPosition()
 	floors := r.floorsForPosition(floorSlots)
-	listedCount := min(streamCount, maxListedStreams-len(floors))
-	var buffer [maxFloorsInPosition]streamEntry
-	ranges := r.appendSkippedRanges(buffer[:0], streamCount, min(floorSlots, maxListedStreams-listedCount)-len(floors))
+	listedCount := min(sequenceCount, maxListedSequences-len(floors))
+	var buffer [maxFloorsInPosition]sequenceEntry
+	ranges := r.appendSkippedRanges(buffer[:0], sequenceCount,
+		min(floorSlots, maxListedSequences-listedCount)-len(floors))
 	if s.config.StepLimit != 0 {
 		listedCount = min(listedCount, s.config.StepLimit)
 	}
 
 	e.writeCount(listedCount + len(floors) + len(ranges))
-	r.onceStreams.eachLatest(listedCount, &s.streamStates, func(x *onceStreamState, lastUsedAt int64) {
-		entry := streamEntry{x.idInPositions, x.highestDeliveredSeq, x.skippedAfter, x.skippedUpTo, lastUsedAt}
-		e.writeStream(entry, s.now)
+	r.onceSequences.eachLatest(listedCount, &s.sequenceStates, func(x *onceSequenceState, lastUsedAt int64) {
+		entry := sequenceEntry{x.idInPositions, x.highestDeliveredSeq, x.skippedAfter, x.skippedUpTo, lastUsedAt}
+		e.writeSequence(entry, s.now)
 	})
 	for _, f := range floors {
-		e.writeStream(f.asStream(), s.now)
+		e.writeSequence(f.asSequence(), s.now)
 	}
 	for _, k := range ranges {
-		e.writeStream(k, s.now)
+		e.writeSequence(k, s.now)
 	}
 
 	seen := r.seenEventsForPosition()
 	values := r.encodeLastValues(maxSeenEntriesInPosition - len(seen))
 	entryCount := len(seen) + len(values)/chunkBytes
-	packed := r.encodePackedStreams(listedCount, streamCount, maxSeenEntriesInPosition-entryCount)
+	packed := r.encodePackedSequences(listedCount, sequenceCount, maxSeenEntriesInPosition-entryCount)
 
 	e.writeCount(entryCount + len(packed)/chunkBytes)
 	for _, x := range seen {
@@ -54,10 +55,10 @@ func (r *SessionReader) appendOnceStreams(e *messageEncoder) {
 		e.writeAge(x.reportedAt, s.now)
 	}
 	e.writeChunks(valueChunkMarker, values)
-	e.writeChunks(streamChunkMarker, packed)
+	e.writeChunks(sequenceChunkMarker, packed)
 }
 
-func (e *messageEncoder) writeStream(x streamEntry, now int64) {
+func (e *messageEncoder) writeSequence(x sequenceEntry, now int64) {
 	e.writeID(x.id)
 	e.writeUint(x.highestDeliveredSeq)
 	e.writeUint(x.skippedAfter)
@@ -65,10 +66,10 @@ func (e *messageEncoder) writeStream(x streamEntry, now int64) {
 	e.writeAge(x.lastUsedAt, now)
 }
 
-func (p *Position) readStreams(d *messageDecoder, now int64) {
-	p.onceStreams = make([]streamEntry, d.readUintUpTo(maxListedStreams))
-	for i := range p.onceStreams {
-		p.onceStreams[i] = streamEntry{
+func (p *Position) readSequences(d *messageDecoder, now int64) {
+	p.onceSequences = make([]sequenceEntry, d.readUintUpTo(maxListedSequences))
+	for i := range p.onceSequences {
+		p.onceSequences[i] = sequenceEntry{
 			id:                  d.readID(),
 			highestDeliveredSeq: d.readUint(),
 			skippedAfter:        d.readUint(),
@@ -85,7 +86,7 @@ func (p *Position) readStreams(d *messageDecoder, now int64) {
 		})
 	}
 
-	if !p.readPackedStreams(now) {
+	if !p.readPackedSequences(now) {
 		d.hasFailed = true
 	}
 }

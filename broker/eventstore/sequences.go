@@ -8,7 +8,7 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-// deliveryVerdict is a reader's decision about a publication of an x_once stream.
+// deliveryVerdict is a reader's decision about a publication of a publisher sequence.
 type deliveryVerdict uint8
 
 const (
@@ -19,30 +19,30 @@ const (
 	waitForEarlierPublications                 // earlier publications may still come from another source
 )
 
-// onceStreamState is a reader's progress in an x_once stream.
-type onceStreamState struct {
-	streamProgress
+// onceSequenceState is a reader's progress in a publisher sequence.
+type onceSequenceState struct {
+	sequenceProgress
 	skippedRanges []skippedRange // nil, or starts with the range for allSubscriptions; see skipped.go
 }
 
-// streamProgress is the comparable part of an onceStreamState.
-type streamProgress struct {
-	id uint64 // wire.OnceStreamPosition.Stream; idInPositions until a restored stream is used
-	// idInPositions is the opaque id under which the stream appears in positions: its pseudonym.
+// sequenceProgress is the comparable part of an onceSequenceState.
+type sequenceProgress struct {
+	id uint64 // wire.OnceSequencePosition.Sequence; idInPositions until a restored sequence is used
+	// idInPositions is the opaque id under which the sequence appears in positions: its pseudonym.
 	idInPositions       uint64
-	highestDeliveredSeq uint64 // the highest wire.OnceStreamPosition.N that was delivered
-	// the publications with wire.OnceStreamPosition.N in (skippedAfter, skippedUpTo] may have been
-	// skipped
+	highestDeliveredSeq uint64 // the highest wire.OnceSequencePosition.N that was delivered
+	// the publications with wire.OnceSequencePosition.N in (skippedAfter, skippedUpTo] may have
+	// been skipped
 	skippedAfter, skippedUpTo uint64
-	// highestSeqSeenByClient is the highest wire.OnceStreamPosition.N of this stream among the
+	// highestSeqSeenByClient is the highest wire.OnceSequencePosition.N of this sequence among the
 	// events that the client reported as received. seenEventsSearchedUpTo is the N up to which
 	// those events have been searched.
 	highestSeqSeenByClient, seenEventsSearchedUpTo uint64
 }
 
-// onceStreamStates are a reader's x_once streams.
-type onceStreamStates struct {
-	streamList
+// onceSequenceStates are a reader's publisher sequences.
+type onceSequenceStates struct {
+	sequenceList
 	// blockingSources holds the sources whose earlier publications block publications from other
 	// sources.
 	blockingSources map[wire.Source]*dependencyWait
@@ -52,8 +52,8 @@ type onceStreamStates struct {
 	cachedVerdict       deliveryVerdict
 }
 
-func (o *onceStreamStates) removeExpired(now int64, t *streamTable) {
-	o.removeUnusedSince(now-onceStreamRetention, t)
+func (o *onceSequenceStates) removeExpired(now int64, t *sequenceTable) {
+	o.removeUnusedSince(now-onceSequenceRetention, t)
 	maps.DeleteFunc(o.blockingSources, func(_ wire.Source, d *dependencyWait) bool {
 		return now-d.lastCheckedAt > onceDependencyTimeout
 	})
@@ -63,9 +63,9 @@ func (o *onceStreamStates) removeExpired(now int64, t *streamTable) {
 // only once per publication. It records f as delivered unless the verdict is
 // waitForEarlierPublications.
 func (r *SessionReader) cachedDeliveryVerdict(f *wire.Frame) deliveryVerdict {
-	t := &r.onceStreams
+	t := &r.onceSequences
 	if serial := r.store.currentDelivery.deliverySerial; t.cachedVerdictSerial != serial {
-		x := t.editCurrent(f.Once.Stream, r.store)
+		x := t.editCurrent(f.Once.Sequence, r.store)
 		t.cachedVerdict = r.computeDeliveryVerdict(x, f)
 		t.cachedVerdictSerial = serial
 		t.commit(len(t.handles)-1, x, r.store)
@@ -73,7 +73,7 @@ func (r *SessionReader) cachedDeliveryVerdict(f *wire.Frame) deliveryVerdict {
 	return t.cachedVerdict
 }
 
-func (r *SessionReader) computeDeliveryVerdict(x *onceStreamState, f *wire.Frame) deliveryVerdict {
+func (r *SessionReader) computeDeliveryVerdict(x *onceSequenceState, f *wire.Frame) deliveryVerdict {
 	o := &f.Once
 	if o.N <= x.highestDeliveredSeq {
 		// The skipped range can include delivered publications. That costs a needless notice, but
@@ -105,9 +105,9 @@ func (r *SessionReader) computeDeliveryVerdict(x *onceStreamState, f *wire.Frame
 		}
 	}
 
-	// The client may have a later event of the stream, but not this one. That is no loss if this is
-	// the retry of an event from before the subscription. The replay of the later event shows that:
-	// it then passes this number without skipping it.
+	// The client may have a later event of the sequence, but not this one. That is no loss if this
+	// is the retry of an event from before the subscription. The replay of the later event shows
+	// that: it then passes this number without skipping it.
 	isOvertaken := r.receivedEvents.unmatchedCount > 0 && r.hasSeenLaterEvent(x, f)
 	mayBeOldRetry := isOvertaken && !r.receivedEvents.hasPublication(f.ID)
 	lacksUnnamedPredecessor := min(o.Older, o.N-1) > x.highestDeliveredSeq
@@ -125,11 +125,11 @@ func (r *SessionReader) computeDeliveryVerdict(x *onceStreamState, f *wire.Frame
 	return deliver
 }
 
-// hasSeenLaterEvent reports whether the client has a later publication of the same stream.
-func (r *SessionReader) hasSeenLaterEvent(x *onceStreamState, f *wire.Frame) bool {
+// hasSeenLaterEvent reports whether the client has a later publication of the same sequence.
+func (r *SessionReader) hasSeenLaterEvent(x *onceSequenceState, f *wire.Frame) bool {
 	if n := f.Once.N; n > x.seenEventsSearchedUpTo {
-		ids := r.store.idGeneratorOf(f.Once.Stream)
-		x.highestSeqSeenByClient = max(x.highestSeqSeenByClient, r.receivedEvents.highestSeenOfStream(ids, n))
+		ids := r.store.idGeneratorOf(f.Once.Sequence)
+		x.highestSeqSeenByClient = max(x.highestSeqSeenByClient, r.receivedEvents.highestSeenOfSequence(ids, n))
 		x.seenEventsSearchedUpTo = (ids.idBlockOf(n)+1)<<publicationIDIndexBits - ids.numberOffset - 1
 	}
 	return x.highestSeqSeenByClient > f.Once.N
@@ -222,7 +222,7 @@ func (s *seenEventSet) newestUnmatched() []seenEventEntry {
 func (s *seenEventSet) removeExpired(now int64) {
 	if s.unmatchedCount > 0 {
 		s.replaceEntries(slices.DeleteFunc(s.entries, func(e seenEventEntry) bool {
-			return e.isSettled() || now-e.reportedAt > onceStreamRetention
+			return e.isSettled() || now-e.reportedAt > onceSequenceRetention
 		}))
 	}
 }

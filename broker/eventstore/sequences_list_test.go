@@ -6,28 +6,28 @@ import (
 	"testing"
 )
 
-// useStream changes a stream as a publication would.
-func (r *SessionReader) useStream(id uint64, change func(*onceStreamState)) {
+// useSequence changes a sequence as a publication would.
+func (r *SessionReader) useSequence(id uint64, change func(*onceSequenceState)) {
 	r.store.currentDelivery.deliverySerial++
-	x := r.onceStreams.editCurrent(id, r.store)
+	x := r.onceSequences.editCurrent(id, r.store)
 	change(x)
-	r.onceStreams.commit(len(r.onceStreams.handles)-1, x, r.store)
+	r.onceSequences.commit(len(r.onceSequences.handles)-1, x, r.store)
 }
 
-// promisedStream is a stream whose retries a viewer must not get.
-type promisedStream struct {
+// promisedSequence is a sequence whose retries a viewer must not get.
+type promisedSequence struct {
 	id, seq uint64
 	usedAt  int64
 }
 
-// Viewers miss different events, resume and let streams expire. Each must still get every new
+// Viewers miss different events, resume and let sequences expire. Each must still get every new
 // event, and no retry within the documented limits.
-func TestSharedStreamsAgainstAListPerViewer(t *testing.T) {
+func TestSharedSequencesAgainstAListPerViewer(t *testing.T) {
 	for seed, writers := range []uint64{3, 20, 300, 1100, 5000} {
 		random := rand.New(rand.NewPCG(uint64(seed), 1))
 		c := newCrowd(t, 4)
-		promised := make([][]promisedStream, len(c.readers))
-		highest := map[[2]uint64]uint64{} // by viewer and stream
+		promised := make([][]promisedSequence, len(c.readers))
+		highest := map[[2]uint64]uint64{} // by viewer and sequence
 		latest := map[uint64]uint64{}
 
 		for range 20_000 {
@@ -53,9 +53,9 @@ func TestSharedStreamsAgainstAListPerViewer(t *testing.T) {
 				}
 
 				isRetry := false
-				if at := slices.IndexFunc(promised[i], func(p promisedStream) bool { return p.id == id }); at >= 0 {
+				if at := slices.IndexFunc(promised[i], func(p promisedSequence) bool { return p.id == id }); at >= 0 {
 					p := promised[i][at]
-					isRetry = p.seq == seq && c.now-p.usedAt <= onceStreamRetention
+					isRetry = p.seq == seq && c.now-p.usedAt <= onceSequenceRetention
 					promised[i] = slices.Delete(promised[i], at, at+1)
 				}
 
@@ -69,8 +69,8 @@ func TestSharedStreamsAgainstAListPerViewer(t *testing.T) {
 				}
 
 				highest[key] = seq
-				promised[i] = append(promised[i], promisedStream{id, seq, c.now})
-				promised[i] = promised[i][max(len(promised[i])-maxStreamsPerReader, 0):]
+				promised[i] = append(promised[i], promisedSequence{id, seq, c.now})
+				promised[i] = promised[i][max(len(promised[i])-maxSequencesPerReader, 0):]
 			}
 			c.store.FinishLivePublication()
 		}
@@ -85,11 +85,11 @@ func TestSharedStreamsAgainstAListPerViewer(t *testing.T) {
 }
 
 func TestSkippedRangeStaysWithItsViewer(t *testing.T) {
-	const stream = 50
+	const sequence = 50
 	c := newCrowd(t, 2)
-	c.chat(stream)
+	c.chat(sequence)
 	skip := func(r *SessionReader, upTo uint64) {
-		r.useStream(stream, func(x *onceStreamState) { r.recordSkipped(x, skippedRange{1, 0, upTo}) })
+		r.useSequence(sequence, func(x *onceSequenceState) { r.recordSkipped(x, skippedRange{1, 0, upTo}) })
 	}
 
 	skip(c.readers[0], 1)
@@ -97,13 +97,13 @@ func TestSkippedRangeStaysWithItsViewer(t *testing.T) {
 	skip(c.readers[0], 5)
 
 	for i, want := range []bool{true, false} {
-		if got := c.readers[i].onceStreams.find(stream, c.store).mayLack(1, 5); got != want {
+		if got := c.readers[i].onceSequences.find(sequence, c.store).mayLack(1, 5); got != want {
 			t.Errorf("viewer %d may lack event 5: got %t, want %t", i, got, want)
 		}
 	}
 }
 
-func TestIdleStreamsLeaveThePosition(t *testing.T) {
+func TestIdleSequencesLeaveThePosition(t *testing.T) {
 	c := newCrowd(t, 1)
 	c.chat(200)
 	c.now += 4 * minute
@@ -112,7 +112,7 @@ func TestIdleStreamsLeaveThePosition(t *testing.T) {
 	c.now += 2 * minute
 	c.settle()
 
-	if got := len(c.positionOf(0).onceStreams); got != 3 {
+	if got := len(c.positionOf(0).onceSequences); got != 3 {
 		t.Errorf("the position lists %d streams, want the 3 of the last five minutes", got)
 	}
 }
@@ -122,9 +122,9 @@ func TestAgesInAPositionShowTheOrderOfUse(t *testing.T) {
 	c.chat(200)
 	c.readers[0].sendPosition()
 
-	streams := c.positionOf(0).onceStreams
-	for i := 1; i < len(streams); i++ {
-		if streams[i].lastUsedAt >= streams[i-1].lastUsedAt {
+	sequences := c.positionOf(0).onceSequences
+	for i := 1; i < len(sequences); i++ {
+		if sequences[i].lastUsedAt >= sequences[i-1].lastUsedAt {
 			t.Fatalf("stream %d is not older than the one before it, so release 0.9 would reorder them", i)
 		}
 	}
