@@ -108,10 +108,12 @@ func TestDrainClose(t *testing.T) {
 	}
 }
 
-// A single node serves the clients that get no GOODBYE until its other clients have left.
+// A node without live peers serves the clients that get no GOODBYE until its other clients have
+// left.
 func TestSingleNodeClosesLast(t *testing.T) {
 	t.Parallel()
 	n := runBesideCrashedPeer(t, "--workers", "1", "--drain-timeout", patience.String())
+	eventually(t, "the peer is known to be dead", func() bool { return !n.hasLivePeer() }, n)
 	settle(t, n)
 	last := dial(t, n)
 	last.sendMessage(wamp.Hello, "realm1", rolesWith("call_canceling", ""))

@@ -22,9 +22,12 @@ type sickService struct {
 	caller, healthy, sick *simtest.Tenant
 	alarms                [2]alarm.Tracker // by node
 	requests, timeouts    int
+	// isFlaky makes the sick callee respond to every fifth of its calls, so that it is never
+	// skipped.
+	isFlaky bool
 }
 
-func newSickService(t *testing.T, invoke string) *sickService {
+func newSickService(t *testing.T) *sickService {
 	w := &simtest.TenantWorld{World: simtest.NewWorld(t, 2)}
 	w.Clients = map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{}
 	w.Configure = func(c *simnode.Config) {
@@ -38,7 +41,7 @@ func newSickService(t *testing.T, invoke string) *sickService {
 	s.healthy = w.Join(0, "realm1")
 	s.sick = w.Join(1, "realm1")
 	for _, callee := range []*simtest.Tenant{s.healthy, s.sick} {
-		callee.Must("[65,", `[64,1,{"invoke":%q,"concurrency":100,"x_late_response":true},"p"]`, invoke)
+		callee.Must("[65,", `[64,1,{"invoke":"roundrobin","concurrency":100,"x_late_response":true},"p"]`)
 	}
 	return s
 }
@@ -52,6 +55,12 @@ func (s *sickService) run(seconds int, cancelOptions string, responding ...*simt
 			for _, callee := range responding {
 				respond(callee, yield)
 			}
+			if s.isFlaky && s.requests%10 < 2 {
+				respond(s.sick, yield)
+			} else if s.isFlaky {
+				s.sick.Take()
+			}
+
 			if s.caller.Take() == "" {
 				s.timeouts++
 				s.caller.Request(`[49,%d,%s]`, s.requests, cancelOptions)
@@ -94,7 +103,7 @@ const timedOut = `{"x_timeout":true}`
 
 func TestSkippedCalleeIsReportedUntilItRecovers(t *testing.T) {
 	t.Parallel()
-	s := newSickService(t, "roundrobin")
+	s := newSickService(t)
 	s.run(15, timedOut, s.healthy)
 	if text := s.alarmText(1, "callee_skipped"); text != "" {
 		t.Errorf("an alarm after 15 s: %s", text)
@@ -129,13 +138,14 @@ func TestSkippedCalleeIsReportedUntilItRecovers(t *testing.T) {
 func TestCallersTimeoutsCountAsFailures(t *testing.T) {
 	t.Parallel()
 	for options, want := range map[string]uint64{
-		timedOut:                           100,
-		`{"mode":"skip","x_timeout":true}`: 100,
-		`{"mode":"kill","x_timeout":true}`: 100,
+		timedOut:                           40,
+		`{"mode":"skip","x_timeout":true}`: 40,
+		`{"mode":"kill","x_timeout":true}`: 40,
 		`{}`:                               0,
 		`{"x_timeout":"true"}`:             0,
 	} {
-		s := newSickService(t, "last") // this policy never skips the sick callee
+		s := newSickService(t)
+		s.isFlaky = true
 		s.run(25, options, s.healthy)
 
 		c := s.sample(0).Counters()
