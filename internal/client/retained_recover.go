@@ -62,15 +62,17 @@ func (s *session) confirmAllRetainedArrived(sub *Subscription) {
 // updateStaleness decides at a new session's SUBSCRIBED whether the retained events have yet to be
 // requested. sub.session is still the previous session. The caller holds client.mu.
 func (sub *Subscription) updateStaleness(requestedRetained bool) {
-	wasProbing := sub.retainedFilter.endProbe(false)
-	wasInterrupted := sub.isStale || sub.retainedEventsPending || wasProbing
+	if sub.retainedFilter == nil {
+		return
+	}
+
+	isMove := sub.session != nil && sub.session.isReplaced
+	isResumedPattern := sub.isKept && !isMove && sub.match != wamp.Exact
+	sub.retainedFilter.startSession(isResumedPattern, sub.isStale || sub.retainedEventsPending)
 
 	// A move or a resume loses no event, but it can lose a correction or a cleared event.
-	isMove := sub.session != nil && sub.session.isReplaced
-	sub.isStale = sub.retainedFilter != nil && !requestedRetained
-
-	// On a slow line, the probe of a pattern may never end, so it is not repeated.
-	sub.needsProbe = isMove || (sub.isKept && (sub.match == wamp.Exact || !wasInterrupted))
+	sub.isStale = !requestedRetained
+	sub.needsProbe = isMove || sub.isKept
 
 	// Any other subscription requests the retained events in each session.
 	sub.retainedEventsPending = requestedRetained && sub.isKept

@@ -37,6 +37,10 @@ export class DeliveredEvents {
     this.#newest = newest;
   }
 
+  knows(topic: string): boolean {
+    return this.#values.has(topic);
+  }
+
   /** Reports whether the listener needs an event that the session `source` has received. */
   lacks({topic, publication, details}: api.Event, source: number): boolean {
     const {_ver: version, _original: id = publication, _cleared: cleared, retained}: Dict = details;
