@@ -2,7 +2,7 @@
 // kleeblatt-chaos command runs its subpackages. None of them is linked into the product. See
 // docs/internals/testing.md for usage.
 //
-// This package is not a public API, so its names can change in any release.
+// This package and those below it are not a public API, so their names can change in any release.
 //
 //	sim        deterministic simulation of whole clusters, with faults and checkers for the guarantees
 //	simnode    runs the production event loops in virtual time, for sim and for deterministic tests

@@ -21,29 +21,17 @@ type Charger interface {
 	ChargeDeferred(nanos int64, unfinished func() int64)
 }
 
-// Admission is an optional interface of a [Handler] that reports a backlog.
-//
-// Deprecated: Use [Workload]. The loop measures all requests, and does not call Publications.
-type Admission interface {
-	// Publications returns the number of publications that the handler has received from this
-	// loop's clients.
-	Publications() uint64
-	// HasBacklog is the same as in Workload.
-	HasBacklog() bool
-}
-
 // basicWorkload stands in for a handler that does not implement Workload.
-type basicWorkload struct{ admission Admission }
+type basicWorkload struct{}
 
-func (w basicWorkload) HasBacklog() bool    { return w.admission != nil && w.admission.HasBacklog() }
+func (basicWorkload) HasBacklog() bool      { return false }
 func (basicWorkload) AwaitedResponses() int { return 0 }
 
 func workloadOf(h Handler) Workload {
 	if w, ok := h.(Workload); ok {
 		return w
 	}
-	admission, _ := h.(Admission)
-	return basicWorkload{admission}
+	return basicWorkload{}
 }
 
 // clientTurn measures one read from a client, or one delivery of its buffered input.

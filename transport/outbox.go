@@ -14,12 +14,6 @@ const NearlyFull Level = Draining + 1
 // network, so the read speed of the remote end is still unknown.
 const Sending Level = Gorged + 1
 
-// Unproven is not reported.
-//
-// Deprecated: Implement [ReadRates]. [KeepingPace] covers the time in which it is too early to know
-// whether a client is stuck.
-const Unproven Level = Sending + 1
-
 // writerAllowanceBytes is how much may be queued for a goroutine-served connection while its outbox
 // still counts as empty. The writer goroutine is most likely just writing that data, so it does not
 // show that the socket is full.

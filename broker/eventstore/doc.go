@@ -2,6 +2,8 @@
 // in its publisher's order, across reconnects, and a gap notice for any events that are missing.
 // docs/build/recovery.md states the guarantee.
 //
+// This package is not a public API, so its names can change in any release.
+//
 // This package stores the replay buffers, in memory (log.go, page.go, budget.go, borrow.go).
 // Package history stores the configured event histories. A log reuses the memory of evicted records
 // (records.go), so code that reads a record must copy what it needs later.

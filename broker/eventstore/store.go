@@ -179,9 +179,6 @@ func (s *Store) Stats() Stats {
 	return stats
 }
 
-// Topics returns the kept subscriptions, nil if there are none.
-func (s *Store) Topics() *Topics { return s.rosterView.Topics }
-
 // NextPublicationNumber allocates and returns the sequence number of a new publication. Every
 // publication gets a number, even if it matches no kept subscription.
 func (s *Store) NextPublicationNumber() uint64 {

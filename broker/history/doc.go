@@ -2,6 +2,8 @@
 // (advanced/pubsub_event_history.md) and builds the responses of wamp.subscription.get_events. The
 // replay buffers for resuming sessions are in package eventstore.
 //
+// This package is not a public API, so its names can change in any release.
+//
 // Replicas decides which nodes store a history. On each of them, worker 0 owns a Store: it
 // subscribes to the history's topic and passes every matching publication to Store.Record. A node
 // that receives a query fetches the events from those nodes (encoding.go), merges them, selects

@@ -112,7 +112,6 @@ func (d *dialFlags) clientConfig() (client.Config, error) {
 		SilenceTimeout: d.silenceTimeout,
 	}
 	c.Notify = d.notify
-	c.RotateURLs = true // the commands always continue with the next URL
 
 	if d.caFile != "" {
 		pool, err := loadRootCAs(d.caFile)

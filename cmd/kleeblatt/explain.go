@@ -262,7 +262,7 @@ func (t *routeTarget) describeReachability() string {
 	switch {
 	case t.State == "self":
 		return "this node"
-	case t.State == "forgotten": // the released name of that state
+	case t.State == "forgotten": // the name of that state in JSON
 		return "purged: not routed to"
 	case t.State == "hidden", t.State == "gone", t.State == "buried":
 		return t.State + ": not routed to"

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -39,8 +38,7 @@ func explainViaAdminAPI(ctx context.Context, io stdio, node adminAPIFlags, realm
 	if wamp.ValidURI([]byte(uri), wamp.Exact, false) { // a pattern has no state of its own
 		topic, err = n.request(ctx, http.MethodGet, "/topic", query)
 	}
-	// Nodes up to release 0.3 have no /topic endpoint.
-	if _, isUnknown := errors.AsType[noRouteError](err); err != nil && !isUnknown {
+	if err != nil {
 		return err
 	}
 

@@ -79,7 +79,6 @@ func sidecarConfig(args []string, io stdio) (cfg sidecar.Config, err error) {
 	if dial.secretFile != "" && cfg.Client.Credentials == nil {
 		return cfg, usageErrorf("--secret-file requires --authid")
 	}
-	cfg.Client.RotateURLs = false // a move then skips a silent node, and prefers the first URL
 
 	if *ticketFile != "" {
 		ticket, err := config.ReadSecret(*ticketFile)

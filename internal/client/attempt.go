@@ -45,15 +45,8 @@ func (s *session) checkResumableCalls() error {
 	}
 	return &Error{
 		URI:     wamp.ErrFeatureNotSupported,
-		Payload: Args(s.url + " does not support resumable calls; upgrade the node"),
+		Payload: Args(s.url + " does not support resumable calls; use a kleeblatt node"),
 	}
-}
-
-// PreferResumableCallNodes makes the client reconnect to a node that supports resumable calls if it
-// can, until release is called.
-func (c *Client) PreferResumableCallNodes() (release func()) {
-	c.resumableCallUserCount.Add(1)
-	return func() { c.resumableCallUserCount.Add(-1) }
 }
 
 // AttemptCall sends a call once and waits for its end. It cancels the call when ctx ends, and with

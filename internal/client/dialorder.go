@@ -19,12 +19,9 @@ func orderAfter(s *session) dialOrder {
 	return dialOrder{firstEndpoint: s.endpointIndex + 1}
 }
 
-// orderForMove returns the order for leaving the draining node of old. It starts at the top of the
+// orderForMove returns the order for leaving a draining node. It starts at the top of the
 // list, because a rolling restart would otherwise push all clients onto the same node.
-func (c *Client) orderForMove(old *session) dialOrder {
-	if c.cfg.RotateURLs {
-		return orderAfter(old)
-	}
+func (c *Client) orderForMove() dialOrder {
 	return dialOrder{headStart: c.timers.HeadStart}
 }
 

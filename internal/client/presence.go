@@ -173,7 +173,7 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 		previousSequence := r.stateSequence
 		if joined {
 			// The state's sequence number is unknown until the router sends it after the call's
-			// result. A router of version 0.3 sends none.
+			// result.
 			r.stateSequence = 0
 		}
 		c.mu.Unlock()
@@ -289,7 +289,7 @@ func (s *session) joinRoom(r *Room) {
 		r.end(s, &Error{
 			Type:    wamp.Subscribe,
 			URI:     wamp.ErrFeatureNotSupported,
-			Payload: Args(s.url + " does not support presence; upgrade the node"),
+			Payload: Args(s.url + " does not support presence; use a kleeblatt node"),
 		})
 		return
 	}

@@ -23,7 +23,7 @@ func TestRoomRejoinsWithTheOrderOfItsState(t *testing.T) {
 		s.succeeds(done)
 		rejoin(7)
 
-		// A node of version 0.3 sends no order, and the earlier one does not belong to the new
+		// Until the router has sent the new order, the earlier one does not belong to the new
 		// state.
 		done = s.start(func() error { return room.Update(s.Context(), Payload{}) })
 		p.send(`[50,%d,{}]`, p.expect(`[48,…`))

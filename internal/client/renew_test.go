@@ -18,8 +18,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// renewingRouter serves one session whose tokens are valid for a lifetime; 0 stands for a node of
-// version 0.2. It refuses the token "bad", and passes every token of a renewal to renewed.
+// renewingRouter serves one session whose tokens are valid for a lifetime; 0 stands for a router
+// without renewal. It refuses the token "bad", and passes every token of a renewal to renewed.
 func renewingRouter(conn net.Conn, lifetime time.Duration, renewed func(token string)) {
 	defer conn.Close()
 	in := bufio.NewReader(conn)
@@ -81,7 +81,7 @@ func TestRenewal(t *testing.T) {
 			[]string{"30s bad", "45s bad", "52.5s b"}, 4, 2,
 		},
 		{"same token", time.Minute, time.Hour, []string{"a"}, nil, 12, 0},
-		{"node of version 0.2", 0, time.Hour, []string{"a", "b"}, nil, 1, 0},
+		{"router without renewal", 0, time.Hour, []string{"a", "b"}, nil, 1, 0},
 		{"signed out", time.Minute, time.Hour, []string{"a", "out"}, nil, 2, 0},
 	} {
 		t.Run(x.name, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
-	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
@@ -73,8 +72,6 @@ func (r *lossRecord) restore(earlier lossRecord) {
 		r.add(incarnation, id)
 	}
 }
-
-var _ mesh.EventLossHandler = linkHandler{}
 
 func (h linkHandler) EventLost(head []byte) { h.recordLostEvent(head) }
 

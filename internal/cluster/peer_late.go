@@ -5,7 +5,7 @@ import (
 	"kleeblatt/internal/worker"
 )
 
-// Lateness implements mesh.LatenessHandler. A late peer stays routed and keeps its sessions.
+// Lateness implements mesh.Handler. A late peer stays routed and keeps its sessions.
 func (h linkHandler) Lateness(l mesh.Lateness) {
 	c := h.cluster
 	c.workers.Broadcast(worker.Input{Kind: worker.InNodeLate, Node: h.slot, On: l.IsLate, ID: uint64(l.BytesPerSecond)})

@@ -5,7 +5,6 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/cluster/revocations"
 	"kleeblatt/internal/cluster/roll"
 	"kleeblatt/internal/route"
@@ -72,8 +71,6 @@ func (p *Peer) notifyIfForgotten() {
 		p.recordUnknownLosses(incarnation) // an earlier record may have been evicted with the peer
 	}
 }
-
-var _ mesh.ForgottenHandler = linkHandler{}
 
 func (h linkHandler) Forgotten() {
 	h.forgetting.hasForgottenUs = h.cluster.readiness.isServing

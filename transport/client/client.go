@@ -57,12 +57,6 @@ type Options struct {
 	// client connects in the background and retries even if a node rejects its login, and requests
 	// wait for the connection.
 	Background bool
-	// RotateURLs makes the client continue with the next URL when its node shuts down gracefully.
-	// By default it prefers the earliest usable URL of the list.
-	RotateURLs bool
-	// ShardBySession makes the session ID the default of [RegisterOptions.Shard], so that routing
-	// keys move to other callees whenever the client reconnects.
-	ShardBySession bool
 	// Header holds additional headers for each WebSocket handshake, such as Cookie or Origin. All
 	// URLs must then be ws or wss.
 	Header http.Header
@@ -172,10 +166,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	cfg.MaxQueuedBytes = o.MaxQueuedBytes
 	cfg.Proxy = o.Proxy
 	cfg.Header = o.Header
-	cfg.RotateURLs = o.RotateURLs
-	if !o.ShardBySession {
-		cfg.DefaultShard = engine.NewSecret()
-	}
+	cfg.DefaultShard = engine.NewSecret()
 
 	cfg.Notify = logNoticeAndRejections(cfg.ConnectInBackground || cfg.WaitForRouter)
 	if o.Notify != nil {

@@ -49,7 +49,7 @@
 // When the client loses its node, it connects to the next URL, and retries with backoff until it is
 // closed. Pass [Dial] several nodes, or the address of a load balancer. Each reconnect starts a
 // session with a new ID, and [Options.Notify] reports each step. When a node shuts down gracefully,
-// the client prefers the earliest usable URL instead, unless [Options.RotateURLs] is set.
+// the client prefers the earliest usable URL instead.
 //
 //   - The client abandons an unresponsive node within 9 s ([Options.SilenceTimeout]). If a session
 //     ends within 3 s, the delay before the next attempt grows, up to 10 s.
@@ -73,8 +73,7 @@
 // Its procedures stay callable, its subscriptions miss no events, and its publications stay in
 // order. Testaments added with wamp.session.add_testament move to the new session without being
 // published. If the old session ends first, the client reports [Lost] and [Connected] as after a
-// lost connection. Nodes of version 0.2 ignore the ownership token, so calls to an anonymous client
-// can fail briefly while it moves away from such a node.
+// lost connection.
 //
 // If Notify is nil, the client writes [Revoked], [UserChanged] and [SignedOut] notices and reports
 // of missing events to the standard [log] package.
@@ -96,8 +95,8 @@
 // marked Complete and its topics are not listed in Missing. Outside a reconnect, such a gap is
 // reported as an [Advisory] notice.
 //
-// A router without the x_resume feature, such as kleeblatt 0.2, replays nothing. Every reconnect to
-// or from such a router causes a gap with the reason not_resumed.
+// A router without the x_resume feature replays nothing. Every reconnect to
+// such a router causes a gap with the reason not_resumed.
 //
 // # Publishing
 //

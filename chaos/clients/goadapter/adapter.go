@@ -27,9 +27,7 @@ type command struct {
 	Auth       credentials
 	Timers     map[string]millis
 
-	RotateURLs     bool  `json:"rotate_urls"`
-	ShardBySession bool  `json:"shard_by_session"`
-	HideErrors     *bool `json:"hide_errors"`
+	HideErrors *bool `json:"hide_errors"`
 
 	Topic     string
 	Procedure string

@@ -35,7 +35,6 @@ func (a *adapter) connect(c *command) task {
 	s := &session{adapter: a, id: c.ID, targetIDsByURI: map[string][]int{}}
 	options := &client.Options{
 		Realm: c.Realm, Wait: c.Wait, Background: c.Background, Login: s.login(c.Auth), Notify: s.notify,
-		RotateURLs: c.RotateURLs, ShardBySession: c.ShardBySession,
 		ShowErrors:     c.HideErrors != nil && !*c.HideErrors,
 		SilenceTimeout: c.Timers["silence"].duration(), TokenTimeout: c.Timers["token"].duration(),
 		OnNotRecorded: func(n client.NotRecorded) {

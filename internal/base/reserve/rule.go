@@ -14,8 +14,6 @@ const (
 	// templateReserveDivisor is the part of a pool that is closed to realms created from a
 	// template.
 	templateReserveDivisor = 16
-	// lingerReserveDivisor is the part of a pool that is closed to requests with Lingers.
-	lingerReserveDivisor = 8
 )
 
 // Values of Rule.UserWeight. Once a pool is three quarters full, a user may hold at most the free
@@ -41,20 +39,6 @@ type Request struct {
 	HeldByUser int64 // the amount that the user already holds; ignored with RealmOnly
 	RealmOnly  bool  // the request is not charged to a user
 	Templated  bool  // the realm was created from a template
-
-	// Bytes is added to Amount.
-	//
-	// Deprecated: Use Amount.
-	Bytes int
-	// Session is added to HeldByUser.
-	//
-	// Deprecated: Use HeldByUser.
-	Session int
-	// Lingers closes the last eighth of the pool to a request whose amount stays in use after its
-	// session has ended.
-	//
-	// Deprecated: Charge such an amount to the realm, with RealmOnly.
-	Lingers bool
 }
 
 // CapacityWithReserve returns the capacity that a pool needs so that size fits outside its reserve
@@ -77,8 +61,6 @@ func (r Rule) NeedsReserve(used, amount int64) bool {
 // Admits reports whether the pool accepts the request. used is the amount that all owners already
 // hold.
 func (r Rule) Admits(used int64, q Request) bool {
-	q.Amount += int64(q.Bytes)
-	q.HeldByUser += int64(q.Session)
 	if !r.NeedsReserve(used, q.Amount) {
 		return true
 	}
@@ -86,9 +68,6 @@ func (r Rule) Admits(used int64, q Request) bool {
 	free := r.Limit - used - q.Amount
 	if q.Templated {
 		free -= r.Limit / templateReserveDivisor
-	}
-	if q.Lingers {
-		free -= r.Limit / lingerReserveDivisor
 	}
 
 	// The requested amount is counted as if it were already held, so that one large request cannot

@@ -92,9 +92,7 @@ func (c *Caller) newReader(
 	r.firstReadQueued = make(chan struct{})
 	r.signalFirstRead = sync.OnceFunc(func() { close(r.firstReadQueued) })
 	c.readerCount.Add(1)
-	release := c.client.PreferResumableCallNodes()
 	go func() {
-		defer release()
 		o := r.readAll()
 		mayBeUnstarted := r.ctx.Err() != nil && !r.hasResponse && r.nextNeededItemNumber() == 0
 		c.readerCount.Add(-1)
@@ -178,7 +176,6 @@ func (r *Reader) Close() { r.stop() }
 // Cancel ends the run, and returns when the callee has confirmed that.
 func (r *Reader) Cancel(ctx context.Context) error {
 	c := r.caller
-	defer c.client.PreferResumableCallNodes()()
 	_, err := c.callWithRetries(ctx, r.userEpoch,
 		runRequest{skipsTurn: true, prepareCall: func(client.Connection) *client.PreparedCall {
 			return c.preparePrivateCall(r.handle, "", requestCancel, r.handle.runID)

@@ -93,11 +93,9 @@ func Register(
 		runs:    map[string]*run{}, unfinishedByCaller: map[string]int{},
 		unreadOutcomes: unreadOutcomes{bytesByCaller: map[string]int{}},
 	}
-	release := c.PreferResumableCallNodes()
 	stopWatching := context.AfterFunc(c.Context(), s.forgetAllRuns)
 	s.shutDown = sync.OnceFunc(func() {
 		stopWatching()
-		release()
 		s.forgetAllRuns()
 	})
 	err := s.register(ctx, r, true)

@@ -32,7 +32,6 @@ func (c *Caller) Open(ctx context.Context, procedure string, p client.Payload, o
 	if err != nil {
 		return nil, err
 	}
-	defer c.client.PreferResumableCallNodes()()
 	result, err := c.callWithRetries(ctx, epoch, runRequest{opensRun: true, prepareCall: open})
 	if err != nil {
 		return nil, err

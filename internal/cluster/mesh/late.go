@@ -31,12 +31,6 @@ type Lateness struct {
 	BytesPerSecond int64 // the link's rate while it had a backlog, or 0
 }
 
-// LatenessHandler is an optional interface of a Handler.
-type LatenessHandler interface {
-	// Lateness is called several times a second while the peer is late, and once afterwards.
-	Lateness(Lateness)
-}
-
 // IsLate reports whether the peer keeps responding late, while at least as many other peers do not.
 func (p *Peer) IsLate() bool { return p.lateness.IsLate }
 
@@ -99,9 +93,7 @@ func (p *Peer) setLateness(l Lateness) {
 	}
 
 	p.lateness = l
-	if h, ok := p.dataHandler.(LatenessHandler); ok {
-		h.Lateness(l)
-	}
+	p.handler.Lateness(l)
 }
 
 // requestLane returns the lane for a request or its response. The first one also carries the events

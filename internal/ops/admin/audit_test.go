@@ -14,7 +14,7 @@ type someBackups struct{}
 
 func (someBackups) OtherHistoryHolders() ([]string, error) { return nil, nil }
 
-func (someBackups) Backup(bool) ([]byte, error) { return []byte("abc"), nil }
+func (someBackups) Backup() ([]byte, error) { return []byte("abc"), nil }
 func (someBackups) Restore([]byte) (RestoreResult, error) {
 	return RestoreResult{}, errors.New("damaged")
 }

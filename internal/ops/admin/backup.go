@@ -11,11 +11,8 @@ import (
 
 // Backups gives operators access to the durable realms. Its methods are called from any goroutine.
 type Backups interface {
-	// Backup returns a consistent copy of the durable realms' records. If the marks parameter is
-	// false, the copy omits the metadata records, which hold settings and information about the
-	// histories. The kleeblatt command of release 0.3 needs a copy without metadata, because it
-	// mistakes a backup file with metadata for a node's store, and refuses to overwrite that file.
-	Backup(marks bool) ([]byte, error)
+	// Backup returns a consistent copy of the durable realms' records.
+	Backup() ([]byte, error)
 	// OtherHistoryHolders returns the other nodes among which the durable histories are spread, or
 	// nil if this node holds all.
 	OtherHistoryHolders() ([]string, error)
@@ -59,7 +56,7 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 	controller := http.NewResponseController(w)
 	controller.SetWriteDeadline(time.Now().Add(actionTimeout))
 
-	body, err := h.backups.Backup(r.URL.Query().Get("marks") == "true")
+	body, err := h.backups.Backup()
 	var holders []string
 	if err == nil {
 		holders, err = h.backups.OtherHistoryHolders()

@@ -12,6 +12,8 @@ import (
 type Histories interface {
 	// Get returns the stored events of a topic, regardless of their recipient filters.
 	Get(realm, topic string) (History, error)
+	// ListTopics lists the topics with stored events on all nodes.
+	ListTopics(HistoryTopicQuery) (HistoryTopics, error)
 	// Clear deletes a topic's events on all nodes. The topic's history must be configured with
 	// per_topic.
 	Clear(realm, topic string) (ClearedHistory, error)
@@ -53,9 +55,7 @@ type HistoryEvent struct {
 // addHistoryRoutes adds the routes for histories. /history/get is a POST, so that a read-only token
 // cannot read payloads.
 func (h *handler) addHistoryRoutes(mux *http.ServeMux) {
-	if lister, ok := h.histories.(HistoryLister); ok {
-		mux.HandleFunc("GET /history", h.requireToken(serveHistoryTopics(lister)))
-	}
+	mux.HandleFunc("GET /history", h.requireToken(serveHistoryTopics(h.histories)))
 	mux.HandleFunc("POST /history/get", h.requireToken(h.getHistory))
 	mux.HandleFunc("POST /history/clear", h.requireToken(func(w http.ResponseWriter, r *http.Request) {
 		h.runAction(w, r, h.clearHistory)

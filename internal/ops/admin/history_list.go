@@ -9,11 +9,6 @@ import (
 // fits in one response between nodes.
 const MaxHistoryTopics = 2000
 
-// HistoryLister is a Histories that also lists the topics with stored events on all nodes.
-type HistoryLister interface {
-	ListTopics(HistoryTopicQuery) (HistoryTopics, error)
-}
-
 // HistoryTopicQuery selects a page of topics.
 type HistoryTopicQuery struct {
 	Realm  string `json:"realm"`
@@ -37,7 +32,7 @@ type HistoryTopic struct {
 	IsShared bool `json:"shared,omitempty"`
 }
 
-func serveHistoryTopics(lister HistoryLister) http.HandlerFunc {
+func serveHistoryTopics(histories Histories) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTimeout))
 		params := r.URL.Query()
@@ -47,7 +42,7 @@ func serveHistoryTopics(lister HistoryLister) http.HandlerFunc {
 			return
 		}
 
-		page, err := lister.ListTopics(HistoryTopicQuery{
+		page, err := histories.ListTopics(HistoryTopicQuery{
 			Realm:  params.Get("realm"),
 			Prefix: params.Get("prefix"),
 			After:  params.Get("after"),

@@ -14,6 +14,10 @@ func (c *historyCalls) Get(_, _ string) (History, error) {
 	return History{}, nil
 }
 
+func (c *historyCalls) ListTopics(HistoryTopicQuery) (HistoryTopics, error) {
+	return HistoryTopics{}, nil
+}
+
 func (c *historyCalls) Clear(_, _ string) (ClearedHistory, error) {
 	*c++
 	return ClearedHistory{}, nil

@@ -18,6 +18,8 @@ type Cluster interface {
 	// DescribeTopic returns a topic's number of presence members, its histories and its retained
 	// event.
 	DescribeTopic(TopicQuery) (TopicDetail, error)
+	// ListURIs lists topics and procedures, whether or not they have traffic.
+	ListURIs(URIQuery) (URIList, error)
 	// DiagnoseDelivery explains whether a client receives the events of a topic, or can call a
 	// procedure.
 	DiagnoseDelivery(VerdictQuery) (Verdicts, error)

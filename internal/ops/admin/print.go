@@ -24,14 +24,9 @@ func (s *Status) Print(out io.Writer) error {
 		sessions = fmt.Sprintf("%d sessions", s.Sessions)
 	}
 	fmt.Fprintf(out, "node %s: %s, %s, digest %s\n", s.Node, ready, sessions, s.Digest)
-	if s.Release != "" {
-		fmt.Fprintf(out, "release %s, uptime %s\n", s.Release, s.formatUptime())
-	}
-	fmt.Fprintln(out)
+	fmt.Fprintf(out, "release %s, uptime %s\n\n", s.Release, s.formatUptime())
 
-	if s.Summary != "" { // nodes of version 0.1 send no summary
-		fmt.Fprintf(out, "%s\n\n", s.Summary)
-	}
+	fmt.Fprintf(out, "%s\n\n", s.Summary)
 	if s.Postgres != nil {
 		fmt.Fprintf(out, "postgres: %s\n\n", s.describePostgres())
 	}

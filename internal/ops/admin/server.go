@@ -221,8 +221,8 @@ func (h *handler) newMux() *http.ServeMux {
 	if h.traffic != nil {
 		h.addTrafficRoutes(mux)
 	}
-	if lister, ok := h.clusterAdmin.(URILister); ok {
-		h.addURIRoutes(mux, lister)
+	if h.clusterAdmin != nil {
+		h.addURIRoutes(mux)
 	}
 	if h.tail != nil {
 		mux.HandleFunc("GET /tail", h.requireToken(h.serveTail))

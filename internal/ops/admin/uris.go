@@ -2,11 +2,6 @@ package admin
 
 import "net/http"
 
-// URILister is a Cluster that also lists topics and procedures, whether or not they have traffic.
-type URILister interface {
-	ListURIs(URIQuery) (URIList, error)
-}
-
 // URIQuery selects procedures, or topics that have a subscription or a retained event.
 type URIQuery struct {
 	WantsProcedures bool
@@ -29,7 +24,7 @@ type ListedURI struct {
 	Receivers int    `json:"receivers"` // the subscribers or callees on the reachable nodes
 }
 
-func (h *handler) addURIRoutes(mux *http.ServeMux, lister URILister) {
+func (h *handler) addURIRoutes(mux *http.ServeMux) {
 	serveList := h.requireToken(func(w http.ResponseWriter, r *http.Request) {
 		params := r.URL.Query()
 		limit, err := parseLimit(params, DefaultTrafficRows, MaxTrafficRows)
@@ -38,7 +33,7 @@ func (h *handler) addURIRoutes(mux *http.ServeMux, lister URILister) {
 			return
 		}
 
-		list, err := lister.ListURIs(URIQuery{
+		list, err := h.clusterAdmin.ListURIs(URIQuery{
 			WantsProcedures: r.URL.Path == "/procedures",
 			Realm:           params.Get("realm"),
 			Search:          params.Get("q"),

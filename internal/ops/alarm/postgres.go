@@ -19,7 +19,7 @@ const (
 
 // Postgres is the state of the relay from PostgreSQL, as /cluster reports it. All fields but
 // Problem are from the node's last successful poll, and describe the whole cluster.
-type Postgres = struct {
+type Postgres struct {
 	Problem          string  `json:"problem,omitempty"` // why this node cannot relay
 	Node             string  `json:"node"`              // the node that relays, or ""
 	OldestRowSeconds float64 `json:"oldest_row_seconds"`
@@ -32,9 +32,8 @@ type Postgres = struct {
 	Dropped          int     `json:"dropped"` // the refused rows that were dropped at their table's bound
 }
 
-// PostgresDetails holds the further facts for the alarms. They are not fields of Postgres, because
-// that is part of the released API.
-type PostgresDetails = struct {
+// PostgresDetails holds the facts for the alarms that /cluster does not report.
+type PostgresDetails struct {
 	Stranger          string  // the node that relays, if it is not this node's peer
 	Migration         string  // the step after which this node can use the current schema, or ""
 	RevocationSeconds float64 `json:"revocation_seconds"` // the age of the oldest incomplete revocation

@@ -75,7 +75,7 @@ type historyListing struct {
 	inPatternHistory map[string]bool
 }
 
-// ListTopics implements admin.HistoryLister.
+// ListTopics implements admin.Histories.
 func (a HistoryAdmin) ListTopics(q admin.HistoryTopicQuery) (admin.HistoryTopics, error) {
 	realm := a.Realms.Find([]byte(q.Realm))
 	if realm == nil {

@@ -23,7 +23,7 @@ func compareFoundURIs(a, b foundURI) int {
 	return cmp.Or(strings.Compare(a.uri, b.uri), strings.Compare(a.realm, b.realm), cmp.Compare(a.match, b.match))
 }
 
-// ListURIs implements admin.URILister. It searches immutable snapshots outside the cluster loop.
+// ListURIs implements admin.Cluster. It searches immutable snapshots outside the cluster loop.
 func (a ClusterAdmin) ListURIs(q admin.URIQuery) (list admin.URIList, err error) {
 	realms, err := awaitOnClusterLoop(a, func(s *Service, done func([]*route.Realm)) {
 		done(slices.Clone(s.config.Realms.All()))

@@ -74,9 +74,6 @@ func (s *WorkerSet) Remove(w int) {
 	}
 }
 
-// Or adds all workers in o to the set.
-func (s *WorkerSet) Or(o WorkerSet) { *s |= o }
-
 // Empty reports whether the set is empty.
 func (s WorkerSet) Empty() bool { return s == 0 }
 

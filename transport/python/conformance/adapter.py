@@ -183,7 +183,7 @@ async def do_connect(command: Command) -> None:
         emit(command, "not_recorded", topic=event.topic, publication=event.publication, reason=event.reason)
 
     timers = {name: seconds(value) for name, value in (command.get("timers") or {}).items()}
-    plain_options = ("realm", "serializer", "wait", "background", "rotate_urls", "shard_by_session", "hide_errors")
+    plain_options = ("realm", "serializer", "wait", "background", "hide_errors")
     session = kleeblatt.Session(
         command["urls"],
         auth=auth_of(command),

@@ -44,10 +44,6 @@ class ConnectOptions(TypedDict, total=False):
     """Offer permessage-deflate."""
     proxy: str | bool | None
     """The URL of an HTTP proxy, or True for the one in `https_proxy`, `http_proxy` and `no_proxy`. Default: none."""
-    rotate_urls: bool
-    """When the node shuts down gracefully, continue with the next URL, instead of the earliest usable one."""
-    shard_by_session: bool
-    """Make the session id the default `shard`, so that keys move to other callees with every reconnect."""
     backpressure: bool
     """Stop reading while a slow handler has a full queue, instead of ending its subscription. Default: True."""
     hide_errors: bool
@@ -138,9 +134,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
         headers=headers,
         compression=_checks.flag("compression", given.get("compression", False)),
         proxies=choose_proxies(given.get("proxy"), checked_urls),
-        rotate_urls=_checks.flag("rotate_urls", given.get("rotate_urls", False)),
         backpressure=_checks.flag("backpressure", given.get("backpressure", True)),
-        shard_by_session=_checks.flag("shard_by_session", given.get("shard_by_session", False)),
         hide_errors=_checks.flag("hide_errors", given.get("hide_errors", True)),
     )
 

@@ -56,14 +56,12 @@ class Procedure:
 
 def require_runs(connection: Connection) -> None:
     if not connection.has_feature("dealer", "x_run"):
-        text = f"{connection.url} does not support resumable calls: upgrade the node"
+        text = f"{connection.url} does not support resumable calls: use a kleeblatt node"
         raise WampError(errors.FEATURE_NOT_SUPPORTED, text)
 
 
 class Procedures:
-    def __init__(
-        self, requests: RequestQueue, on_refusal: Callable[[WampError, str], None], shard_by_session: bool
-    ) -> None:
+    def __init__(self, requests: RequestQueue, on_refusal: Callable[[WampError, str], None]) -> None:
         self._requests = requests
         self._on_refusal = on_refusal
         self._procedures: dict[Procedure, None] = {}
@@ -72,13 +70,9 @@ class Procedures:
         # Proves to the router that a registration of an earlier session belongs to this client.
         self._owner = os.urandom(16).hex()
         # The default x_shard of shared registrations. Unlike the session id, it survives a reconnect.
-        self._shard = None if shard_by_session else os.urandom(16).hex()
+        self._shard = os.urandom(16).hex()
         # A connection has closed with an unanswered REGISTER, which may still reach the router.
         self._has_lost_register = False
-
-    @property
-    def needs_runs(self) -> bool:
-        return any(procedure.needs_runs for procedure in self._procedures)
 
     def is_restoring(self, uri: str) -> bool:
         """Reports whether a call has to wait, because it would find no callee if it overtook our own registration."""
@@ -110,13 +104,13 @@ class Procedures:
     def _register(self, connection: Connection, procedure: Procedure) -> "asyncio.Future[Any]":
         """Sends one REGISTER."""
         options = {**procedure.options, "x_owner": self._owner}
-        if self._shard is not None and options.get("invoke", "single") != "single":
+        if options.get("invoke", "single") != "single":
             options.setdefault("x_shard", self._shard)
         if procedure.prefers_disclosure and procedure.undisclosed_on is not connection:
             options["disclose_caller"] = True
         previous = procedure.connection
         # Routers without x_owner hand a registration over only with force_reregister.
-        if previous is not None and not (previous.resumable and connection.resumable):
+        if previous is not None and not connection.resumable:
             options["force_reregister"] = True
         if procedure.displaced_on is connection:
             options.pop("force_reregister", None)

@@ -128,7 +128,7 @@ class Rooms:
         """Sends SUBSCRIBE, and repeats it after the errors that are retryable."""
         if not connection.has_feature("broker", "x_presence"):
             refused: asyncio.Future[Any] = connection.loop.create_future()
-            text = f"{connection.url} does not support presence: upgrade the node"
+            text = f"{connection.url} does not support presence: use a kleeblatt node"
             reject(refused, WampError(errors.FEATURE_NOT_SUPPORTED, text))
             return refused
 

@@ -22,9 +22,8 @@ class Timings:
     step: float = 10
     give_up: float = 30
     keepalive: float = 20
-    # Streams, for the callee: the longest read, and the least `keep_for`. `quiet` is deprecated and has no effect.
+    # Streams, for the callee: the longest read, and the least `keep_for`.
     read: float = 5
-    quiet: float = 10
     min_keep_for: float = 100
     # The first timeout of an outbox record.
     record: float = 30
@@ -62,7 +61,5 @@ class Settings:
     on_not_recorded: Callable[[NotRecorded], Any] | None = None
     # By URL.
     proxies: Mapping[str, Proxy] = field(default_factory=dict)
-    rotate_urls: bool = False
-    shard_by_session: bool = False
     backpressure: bool = True
     hide_errors: bool = True

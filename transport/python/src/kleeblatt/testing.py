@@ -59,7 +59,7 @@ class _Supervisor:
             self.close()  # after an interruption, the next request would get this response
             raise
         if not line:
-            raise ClusterError("kleeblatt testcluster has exited: it needs version 0.5, and log=True shows its output")
+            raise ClusterError("kleeblatt testcluster has exited: log=True shows its output")
         response = json.loads(line)
         if "error" in response:
             raise ClusterError(response["error"])
