@@ -3,14 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"slices"
-	"strings"
 
 	"kleeblatt/chaos/faults/continuity"
 	"kleeblatt/chaos/faults/netlab"
@@ -35,10 +32,9 @@ const goClientsSubcommand = continuity.ClientsCommand
 // network namespaces.
 func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer) error {
 	cfg := continuity.Config{Lines: out}
-	var summaryFile string
 	var withoutKeep bool
 	flags := flag.NewFlagSet("continue", flag.ContinueOnError)
-	flags.IntVar(&cfg.Nodes, "nodes", 5, "number of nodes")
+	summaryFile := addSceneFlags(flags, &cfg)
 	flags.IntVar(&cfg.Clients, "clients", 200,
 		"number of subscribers, divided among the languages; 0 runs only the --crowd test")
 	flags.IntVar(&cfg.Topics, "topics", 100, "number of topics")
@@ -47,19 +43,7 @@ func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer
 	flags.IntVar(&cfg.Kills, "kills", 20, "number of kill -9 scenes after that; the node restarts a few seconds later")
 	flags.IntVar(&cfg.Faults, "faults", 0,
 		"number of mixed fault scenes after that: partitions, black holes, suspended processes and more")
-	flags.Func("only", fmt.Sprintf("comma-separated `KINDS` of mixed fault scenes, from %v", continuity.SceneKinds()),
-		func(v string) error {
-			for word := range strings.SplitSeq(v, ",") {
-				if !slices.Contains(continuity.SceneKinds(), continuity.SceneKind(word)) {
-					return fmt.Errorf("unknown scene %q: use one of %v", word, continuity.SceneKinds())
-				}
-			}
-			cfg.Only = v
-			return nil
-		})
-	flags.DurationVar(&cfg.Longest, "longest", 0, "maximum duration of each fault (default no limit)")
 	flags.IntVar(&cfg.Crowd, "crowd", 0, "number of clients in the final mass failover test")
-	flags.Uint64Var(&cfg.Seed, "seed", 1, "random seed for the faults")
 	flags.BoolVar(&withoutKeep, "without-keep", false,
 		"subscribe without keep, and pass only if the checker detects lost events")
 	flags.StringVar(&cfg.NodeJS, "node-js", "",
@@ -70,9 +54,6 @@ func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer
 		"",
 		"`PATH` of a Python that can import kleeblatt, or none to leave out Python clients (default $KLEEBLATT_PYTHON, or python3)",
 	)
-	flags.StringVar(&cfg.Logs,
-		"logs", "", "`DIR` for the node logs (default a temporary directory that is kept only after a failure)")
-	flags.StringVar(&summaryFile, "json", "", "write the JSON summary to `FILE` instead of the last line of output")
 	if err := parseFlags(flags, args, continueUsage, out, stderr); err != nil {
 		return err
 	}
@@ -100,14 +81,7 @@ func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer
 	}
 	cfg.Keep, cfg.GoClients, cfg.NodeJS = !withoutKeep, self, findNodeJS(cfg.NodeJS, stderr)
 	cfg.Python = findPython(cfg.Python, stderr)
-	report, err := continuity.Run(ctx, cfg)
-	if report != nil {
-		report.Text(out)
-		err = errors.Join(err, writeJSON(report, summaryFile, out))
-	}
-	if err == nil && !report.Good() {
-		return errReported
-	}
+	_, err = playScenes(ctx, cfg, *summaryFile, out)
 	return err
 }
 

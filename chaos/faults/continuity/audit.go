@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/lab/figure"
 )
 
 const (
@@ -243,10 +243,10 @@ func (a *account) describe(events []int) string {
 		p := &a.publications[n]
 		outcome := "not acknowledged"
 		if p.acked {
-			outcome = fmt.Sprint("acknowledged at ", netlab.Short(p.doneAt))
+			outcome = fmt.Sprint("acknowledged at ", figure.Short(p.doneAt))
 		}
 		return fmt.Sprintf("event %d (%s, sent at %v, %s, received by another subscription: %t)",
-			n, a.Topics[n%len(a.Topics)], netlab.Short(p.sentAt), outcome, p.received)
+			n, a.Topics[n%len(a.Topics)], figure.Short(p.sentAt), outcome, p.received)
 	}
 	if len(events) == 1 {
 		return one(events[0])

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/lab/figure"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
@@ -37,7 +37,7 @@ type Crowd struct {
 	Clients  int           `json:"clients"`
 	Keep     bool          `json:"keep"`
 	Complete int           `json:"complete"`     // clients that reported no gap when they were back
-	Back     netlab.Figure `json:"back"`         // from the kill until a client had resumed
+	Back     figure.Figure `json:"back"`         // from the kill until a client had resumed
 	Cost     float64       `json:"processor_us"` // CPU time of all nodes, in µs per client
 	Tally    Tally         `json:"events"`
 }
@@ -72,7 +72,7 @@ func (r *run) measureCrowd(ctx context.Context, keep bool, report *Report) (err 
 			return a.connectedAfter(killed) == nil
 		})
 	})
-	c := &Crowd{Clients: r.cfg.Crowd, Keep: keep, Back: netlab.Figure{P99: backGoal, Exact: true}}
+	c := &Crowd{Clients: r.cfg.Crowd, Keep: keep, Back: figure.Figure{P99: backGoal, Exact: true}}
 	c.Cost = (float64(r.survivorsCPU()-before) - idle*float64(r.now()-killed)) / float64(time.Microsecond) /
 		float64(c.Clients)
 	r.locked(func(*ledger) { s.healed = r.now() })

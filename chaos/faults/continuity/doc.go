@@ -1,7 +1,7 @@
-// Package continuity tests the delivery guarantee of kept subscriptions with real node processes
-// and the shipped Go, JavaScript and Python clients.
-//
-// This package is not a public API, so its names can change in any release.
+// Package continuity tests real node processes under faults, with one of two workloads. That of
+// "kleeblatt-chaos continue" checks the delivery guarantee of kept subscriptions with the shipped
+// Go, JavaScript and Python clients, as described here. That of "kleeblatt-chaos partition" has
+// clients without recovery, in package plain, and its own mix of scenes (plain.go).
 //
 //	seed ─▶ plan: scenes of faults ─▶ signals, packet filters, delays, gates
 //	                                        │

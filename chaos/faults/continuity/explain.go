@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/lab/figure"
 )
 
 // maxContextLines bounds the timeline that is printed with a violation. timeline.log has all of it.
@@ -29,7 +29,7 @@ func (l *ledger) explain(v violation) string {
 	s := l.sceneAt(v.at)
 	involved := []*account{l.clients[v.client]}
 	text := fmt.Sprintf("%s at %v in scene %d (%s: %s): %v",
-		v.rule, netlab.Short(v.at), s.number, s.kind, s.guarantee, involved[0])
+		v.rule, figure.Short(v.at), s.number, s.kind, s.guarantee, involved[0])
 	if v.publisher != noClient && v.publisher != v.client {
 		involved = append(involved, l.clients[v.publisher])
 		text += fmt.Sprint(", from ", involved[1])
@@ -62,7 +62,7 @@ func timeline(s *scene, clients []*account) (lines []string) {
 	}
 	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	for _, x := range steps {
-		lines = append(lines, fmt.Sprintf("%-10v %s", netlab.Short(x.at), x.text))
+		lines = append(lines, fmt.Sprintf("%-10v %s", figure.Short(x.at), x.text))
 	}
 	return lines
 }
@@ -79,7 +79,7 @@ func writeTimeline(file string, l *ledger) error {
 			s.number, s.kind, s.guarantee, strings.Join(timeline(s, l.clients), "\n"))
 		for _, v := range l.audit(s).violations {
 			fmt.Fprintf(&b, "VIOLATION %s at %v: client %d, publisher %d: %s\n",
-				v.rule, netlab.Short(v.at), v.client, v.publisher, v.text)
+				v.rule, figure.Short(v.at), v.client, v.publisher, v.text)
 		}
 	}
 	return os.WriteFile(file, []byte(b.String()), 0o644)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/lab/figure"
 )
 
 // Cause is why a subscriber changed sessions.
@@ -25,9 +25,9 @@ type Changes struct {
 	Complete int   `json:"complete"`
 	Late     int   `json:"late_events"` // replayed
 	// until it had resumed, from the loss of its session or the return of its network
-	All netlab.Figure `json:"all_events"`
+	All figure.Figure `json:"all_events"`
 	// First equals All, because a client reports a resume only after the replay.
-	First netlab.Figure `json:"first_event"`
+	First figure.Figure `json:"first_event"`
 }
 
 // changes measures the failovers of all subscribers. The figures are for information; no rule

@@ -60,6 +60,12 @@ func (r *run) apply(ctx context.Context, s *scene, f *fault) (lift func() error,
 		return r.network.Mend, r.network.Lose(f.nodes, r.nodesExcept(f.nodes))
 	case actDropInbound:
 		return r.network.Mend, r.network.Lose(r.nodesExcept(f.nodes), f.nodes)
+	case actDropUDP:
+		return r.network.Mend, r.network.Separate(f.nodes, r.nodesExcept(f.nodes), "udp")
+	case actDropTCP:
+		return r.network.Mend, r.network.Separate(f.nodes, r.nodesExcept(f.nodes), "tcp")
+	case actSeparate:
+		return r.network.Mend, r.network.Separate(f.nodes[:1], f.nodes[1:], "")
 	case actSuspendNode:
 		return func() error { return cluster.Resume(f.nodes[0]) }, cluster.Pause(f.nodes[0])
 	case actDelay:

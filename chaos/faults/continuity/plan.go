@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/lab/figure"
 )
 
 // SceneKind names a kind of scene.
@@ -42,8 +42,13 @@ var deck = []SceneKind{
 	sceneOverlap,
 }
 
-// SceneKinds lists all kinds.
-func SceneKinds() []SceneKind { return slices.Compact(slices.Clone(deck)) }
+// SceneKinds lists the kinds that Only may name.
+func (c *Config) SceneKinds() []SceneKind {
+	if c.Plain {
+		return append(slices.Clone(plainDeck), sceneLongPartition)
+	}
+	return slices.Compact(slices.Clone(deck))
+}
 
 // guarantee is a scene's guarantee in addition to no duplicates, no reordering
 // and no unannounced loss.
@@ -53,6 +58,7 @@ const (
 	guaranteeAnnounced guarantee = "losses are announced"
 	guaranteeComplete  guarantee = "nothing acknowledged is lost" // and no client reports complete: false
 	guaranteeNoNotice  guarantee = "no gap notice"
+	guaranteeCounted   guarantee = "the nodes count each loss" // for the plain workload, which gets no notices
 )
 
 // maxStrictOutage is the longest outage in a scene with guaranteeComplete. Nodes report a peer as
@@ -99,6 +105,9 @@ const (
 	actPartition      action = "partition"       // between the nodes and all others
 	actDropOutbound   action = "drop outbound"   // packets from the nodes to all others
 	actDropInbound    action = "drop inbound"    // packets from all others to the nodes
+	actDropUDP        action = "drop UDP"        // between the nodes and all others
+	actDropTCP        action = "drop TCP"        // likewise
+	actSeparate       action = "separate"        // two nodes from each other
 	actSuspendNode    action = "suspend node"    // SIGSTOP
 	actDelay          action = "delay"           // packets to and from the nodes
 	actJoin           action = "join"            // start a node with a new name, and drain it at the end
@@ -123,7 +132,7 @@ func (f *fault) String() string {
 	text := string(f.action)
 	switch {
 	case f.action == actDelay:
-		text += fmt.Sprintf(" of %v at nodes %v", netlab.Short(f.delay), f.nodes)
+		text += fmt.Sprintf(" of %v at nodes %v", figure.Short(f.delay), f.nodes)
 	case f.action == actSuspendClients:
 		text += fmt.Sprintf(" of process %d %v", f.process, f.clients)
 	case f.action == actRebalance:
@@ -147,9 +156,13 @@ type planner struct {
 	rand *rand.Rand
 }
 
+func newPlanner(cfg *Config, c *cast) *planner {
+	return &planner{cfg, c, rand.New(rand.NewPCG(cfg.Seed, 0))}
+}
+
 // plan returns the scenes of a run: the rolling restart, the kills, and then the mixed faults.
 func plan(cfg *Config, c *cast) (scenes []*scene) {
-	p := &planner{cfg, c, rand.New(rand.NewPCG(cfg.Seed, 0))}
+	p := newPlanner(cfg, c)
 	if cfg.Restarts > 0 {
 		nodes := make([]int, cfg.Restarts)
 		for i := range nodes {
@@ -165,19 +178,7 @@ func plan(cfg *Config, c *cast) (scenes []*scene) {
 		scenes = append(scenes,
 			&scene{kind: sceneKill, guarantee: guaranteeComplete, faults: []fault{p.kill(p.nodes(1)), p.offline()}})
 	}
-	var kinds []SceneKind
-	for len(kinds) < cfg.Faults {
-		next := slices.Clone(deck)
-		if cfg.Only != "" {
-			next = nil
-			for kind := range strings.SplitSeq(cfg.Only, ",") {
-				next = append(next, SceneKind(kind))
-			}
-		}
-		p.rand.Shuffle(len(next), func(i, j int) { next[i], next[j] = next[j], next[i] })
-		kinds = append(kinds, next...)
-	}
-	for _, kind := range kinds[:cfg.Faults] {
+	for _, kind := range p.deal(deck) {
 		s := p.scene(kind)
 		if kind != sceneDelay && p.rand.IntN(3) == 0 { // a distant node weakens no promise
 			s.faults = append(s.faults,
@@ -186,6 +187,23 @@ func plan(cfg *Config, c *cast) (scenes []*scene) {
 		scenes = append(scenes, s)
 	}
 	return scenes
+}
+
+// deal returns Config.Faults kinds from whole shuffled decks. Config.Only replaces the deck.
+func (p *planner) deal(deck []SceneKind) (kinds []SceneKind) {
+	if p.cfg.Only != "" {
+		deck = nil
+		for kind := range strings.SplitSeq(p.cfg.Only, ",") {
+			deck = append(deck, SceneKind(kind))
+		}
+	}
+
+	for len(kinds) < p.cfg.Faults {
+		next := slices.Clone(deck)
+		p.rand.Shuffle(len(next), func(i, j int) { next[i], next[j] = next[j], next[i] })
+		kinds = append(kinds, next...)
+	}
+	return kinds[:p.cfg.Faults]
 }
 
 func (p *planner) scene(kind SceneKind) *scene {

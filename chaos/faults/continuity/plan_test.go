@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"kleeblatt/chaos/faults/continuity/plain"
 )
 
 func testPlan(cfg Config) []*scene {
@@ -21,7 +23,7 @@ func TestPlanFollowsFromTheSeed(t *testing.T) {
 	if len(first) != 53 || !reflect.DeepEqual(first, testPlan(cfg)) {
 		t.Errorf("%d scenes, want the same 53 twice", len(first))
 	}
-	for _, kind := range SceneKinds() {
+	for _, kind := range cfg.SceneKinds() {
 		if !slices.ContainsFunc(first, func(s *scene) bool { return s.kind == kind }) {
 			t.Errorf("50 faults include no %s", kind)
 		}
@@ -59,6 +61,39 @@ func TestPlanRespectsTheLimits(t *testing.T) {
 				slices.ContainsFunc(s.faults[1:], func(f fault) bool { return f.action != actDelay })) {
 				t.Errorf("seed %d: scene %s combines a partition with other faults: %v", seed, s.kind, s.faults)
 			}
+		}
+	}
+}
+
+func TestPlainPlanHasEveryKindOfFault(t *testing.T) {
+	for seed := range uint64(100) {
+		cfg := &Config{Plain: true, Nodes: 3 + int(seed%5), Faults: 50, Seed: seed}
+		scenes := planPlain(cfg)
+
+		if !reflect.DeepEqual(scenes, planPlain(cfg)) {
+			t.Errorf("seed %d gives two plans", seed)
+		}
+		for _, kind := range cfg.SceneKinds() {
+			if !slices.ContainsFunc(scenes, func(s *scene) bool { return s.kind == kind }) {
+				t.Errorf("seed %d: 50 faults include no %s", seed, kind)
+			}
+		}
+		for _, s := range scenes {
+			if side := s.plainFault().Side; len(side) == 0 || len(side) >= cfg.Nodes {
+				t.Errorf("seed %d: scene %s hits the nodes %v of %d, want some of them", seed, s.kind, side, cfg.Nodes)
+			}
+		}
+	}
+}
+
+func TestViolationOfThePlainWorkloadFailsTheRun(t *testing.T) {
+	for _, violations := range [][]plain.Violation{nil, {{Scene: 2, What: "an event came twice"}}} {
+		report := newReport(&Config{Plain: true})
+
+		report.takePlain(&plain.Report{Violations: violations})
+
+		if got, want := report.Good(), violations == nil; got != want {
+			t.Errorf("with the violations %v, Good is %v, want %v", violations, got, want)
 		}
 	}
 }

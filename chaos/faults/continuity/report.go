@@ -9,7 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"kleeblatt/chaos/faults/netlab"
+	"kleeblatt/chaos/faults/continuity/plain"
+	"kleeblatt/chaos/lab/figure"
 )
 
 // maxExamples is how many violations a report explains. It takes the first of each rule in each
@@ -25,11 +26,12 @@ type Report struct {
 	Faults     int            `json:"faults"`
 	Keep       bool           `json:"keep"`
 	Seconds    float64        `json:"seconds"`
-	Tally      Tally          `json:"events"`
-	Calls      CallTally      `json:"calls"`
+	Tally      Tally          `json:"events,omitzero"`
+	Calls      CallTally      `json:"calls,omitzero"`
 	Notices    map[string]int `json:"gap_notices"` // by reason, once for each subscription
 	Changes    []*Changes     `json:"changes"`
 	Crowds     []*Crowd       `json:"crowds,omitempty"`
+	Plain      *plain.Report  `json:"plain,omitempty"`
 	Violations map[string]int `json:"violations"` // by rule
 	Wrong      []string       `json:"wrong"`      // examples of them
 	Unsure     []string       `json:"unsure"`     // the kinds of session changes that were not all complete
@@ -63,6 +65,15 @@ func (r *Report) take(l *ledger) {
 	}
 }
 
+// takePlain adds the result of the plain workload.
+func (r *Report) takePlain(p *plain.Report) {
+	r.Plain = p
+	for _, v := range p.Violations {
+		r.Violations["violations"]++
+		r.Wrong = append(r.Wrong, fmt.Sprintf("VIOLATION in scene %d: %s", v.Scene, v.What))
+	}
+}
+
 func (r *Report) addViolations(l *ledger, f *findings) {
 	type class struct {
 		rule  rule
@@ -81,11 +92,13 @@ func (r *Report) addViolations(l *ledger, f *findings) {
 // Good reports whether the guarantee held. Without keep it reports whether the ledger saw the
 // losses that must occur then.
 func (r *Report) Good() bool {
-	if !r.Keep {
+	if r.expectsLosses() {
 		return r.Tally.Unannounced > 0
 	}
 	return len(r.Violations) == 0
 }
+
+func (r *Report) expectsLosses() bool { return !r.Keep && r.Plain == nil }
 
 // Text writes a human-readable summary.
 func (r *Report) Text(w io.Writer) {
@@ -103,6 +116,9 @@ func (r *Report) Text(w io.Writer) {
 		fmt.Fprintf(w, "notices  %s\n", counts(r.Notices))
 		r.table(w)
 	}
+	if r.Plain != nil {
+		r.Plain.Text(w)
+	}
 	for _, c := range r.Crowds {
 		c.text(w)
 	}
@@ -114,7 +130,7 @@ func (r *Report) Text(w io.Writer) {
 		fmt.Fprintf(w, "logs     %s\n", r.Logs)
 	}
 	switch {
-	case !r.Good() && r.Keep:
+	case !r.Good() && !r.expectsLosses():
 		fmt.Fprintf(w, "FAILED with seed %d: %s\n", r.Seed, counts(r.Violations))
 	case !r.Good():
 		fmt.Fprintln(w,
@@ -159,7 +175,7 @@ func (r *Report) table(out io.Writer) {
 	fmt.Fprintln(w, "client\tcause\tresumes\tcomplete\treplayed events\tresumed after: p50\tp99\tmax")
 	for _, x := range r.Changes {
 		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%v\t%v\t%v\n", x.Kind, x.Cause, x.Count, x.Complete, x.Late,
-			netlab.Short(x.All.Of(0.5)), netlab.Short(x.All.Of(0.99)), netlab.Short(x.All.Of(1)))
+			figure.Short(x.All.Of(0.5)), figure.Short(x.All.Of(0.99)), figure.Short(x.All.Of(1)))
 	}
 	w.Flush()
 }
@@ -178,8 +194,8 @@ func (c *Crowd) text(w io.Writer) {
 		"crowd    %d clients of a killed node, %s: half were back after %v, all after %v (goal: <= %v: %s); %d missing; %.0f µs of node CPU time each\n",
 		c.Clients,
 		how,
-		netlab.Short(c.Back.Of(0.5)),
-		netlab.Short(c.Back.Of(1)),
+		figure.Short(c.Back.Of(0.5)),
+		figure.Short(c.Back.Of(1)),
 		backGoal,
 		verdict,
 		c.Tally.Missing,

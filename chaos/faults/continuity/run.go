@@ -18,6 +18,10 @@ import (
 
 // Config describes a run.
 type Config struct {
+	// Plain selects the workload of package plain, which has clients of its own and plays only
+	// Faults.
+	Plain bool
+
 	Nodes   int
 	Clients int // subscribers; 0: only the crowd runs
 	// a program that calls RunClients when its argument is ClientsCommand; "": kleeblatt-chaos from
@@ -84,7 +88,9 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	}
 	began := time.Now()
 	report := newReport(&cfg)
-	if cfg.Clients > 0 {
+	if cfg.Plain {
+		err = runIn(ctx, &cfg, dir, func(ctx context.Context, r *run) error { return r.playPlain(ctx, report) })
+	} else if cfg.Clients > 0 {
 		err = runIn(ctx, &cfg, dir, func(ctx context.Context, r *run) error { return r.playScenes(ctx, report) })
 	}
 	for _, keep := range []bool{false, true} {

@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
+	"time"
 
 	"kleeblatt/internal/testing/netns"
 
@@ -18,6 +19,9 @@ import (
 
 // insideVariable marks the process that Enter starts in the new namespaces.
 const insideVariable = "KLEEBLATT_NETLAB_INSIDE"
+
+// shutdownGrace is how long an interrupted program may take to exit before it is killed.
+const shutdownGrace = 20 * time.Second
 
 // Inside reports whether this process was started by [Enter], and so is PID 1
 // of the test's namespaces.

@@ -25,9 +25,6 @@ func Able() error { return errors.Join(ErrUnable, errors.New("network namespaces
 // Enter returns the error of [Able].
 func Enter(context.Context, io.Writer, io.Writer) (int, error) { return 0, Able() }
 
-// Run returns the error of [Able].
-func Run(context.Context, Config) (*Report, error) { return nil, Able() }
-
 // Interrupted returns a context that is canceled by Ctrl-C.
 func Interrupted() (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(context.Background(), os.Interrupt)
@@ -56,6 +53,9 @@ func (*Network) Start(int, *exec.Cmd) error { return Able() }
 
 // Cut returns the error of [Able].
 func (*Network) Cut(...[]int) error { return Able() }
+
+// Separate returns the error of [Able].
+func (*Network) Separate(_, _ []int, _ string) error { return Able() }
 
 // Lose returns the error of [Able].
 func (*Network) Lose(_, _ []int) error { return Able() }

@@ -1,6 +1,7 @@
 package netlab
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -40,7 +41,7 @@ func NewDelayNetwork(nodes int) (*Network, error) {
 
 func (n *Network) build(plug func(node int) error) error {
 	if !Inside() {
-		return errOutside
+		return errors.New("the test must run inside its own namespaces")
 	}
 	if err := isolateMounts(); err != nil {
 		return err
@@ -79,37 +80,35 @@ func (n *Network) Cut(groups ...[]int) error {
 			group[i] = g
 		}
 	}
-	var cuts []Cut
+	var rules []netns.Rule
 	for i := range n.nodes {
 		for j := range n.nodes {
 			if group[i] != group[j] {
-				cuts = append(cuts, Cut{i, j, All})
+				rules = append(rules, netns.Rule{From: i, To: j})
 			}
 		}
 	}
-	return cut(cuts)
+	return netns.Drop(rules...)
 }
 
 // Lose atomically creates a one-way partition that drops the packets which the
 // nodes in from send to the nodes in to.
-func (n *Network) Lose(from, to []int) error {
-	var cuts []Cut
-	for _, i := range from {
-		for _, j := range to {
-			cuts = append(cuts, Cut{i, j, All})
-		}
-	}
-	return cut(cuts)
+func (n *Network) Lose(from, to []int) error { return netns.Drop(rulesBetween(from, to, "")...) }
+
+// Separate atomically drops the packets between the nodes in a and those in b, in both directions.
+// protocol is "udp", "tcp", or "" for all packets.
+func (n *Network) Separate(a, b []int, protocol string) error {
+	return netns.Drop(slices.Concat(rulesBetween(a, b, protocol), rulesBetween(b, a, protocol))...)
 }
 
 // Mend removes all partitions.
 func (n *Network) Mend() error { return netns.Restore() }
 
-// cut installs all of the given cuts atomically.
-func cut(cuts []Cut) error {
-	var rules []netns.Rule
-	for _, c := range cuts {
-		rules = append(rules, netns.Rule{From: c.From, To: c.To, Protocol: string(c.What)})
+func rulesBetween(from, to []int, protocol string) (rules []netns.Rule) {
+	for _, i := range from {
+		for _, j := range to {
+			rules = append(rules, netns.Rule{From: i, To: j, Protocol: protocol})
+		}
 	}
-	return netns.Drop(rules...)
+	return rules
 }

@@ -1,6 +1,4 @@
-//go:build linux
-
-package netlab
+package plain
 
 import (
 	"context"
@@ -57,13 +55,13 @@ func (r route) String() string {
 }
 
 // routes returns all routes that should currently work.
-func (l *lab) routes() (all []route) {
-	for _, p := range l.processes {
+func (w *Workload) routes() (all []route) {
+	for _, p := range w.processes {
 		all = append(all, route{toCallee, p.node, echoOf(p.name)}, route{toSubscriber, p.node, probeTopic(p.name)})
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for s, fresh := range l.fresh {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for s, fresh := range w.fresh {
 		if s.ctx.Err() == nil {
 			for _, r := range fresh {
 				all = append(all, r.route)
@@ -74,7 +72,7 @@ func (l *lab) routes() (all []route) {
 }
 
 // works probes the route once from session s, and reports whether it succeeded.
-func (l *lab) works(ctx context.Context, s *session, r route) bool {
+func (w *Workload) works(ctx context.Context, s *session, r route) bool {
 	if r.kind == toCallee {
 		ctx, cancel := context.WithTimeout(ctx, callTime)
 		defer cancel()
@@ -84,9 +82,9 @@ func (l *lab) works(ctx context.Context, s *session, r route) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, eventTime)
 	defer cancel()
-	token := l.token()
-	came := l.probes.expect(token).came
-	defer l.probes.forget(token)
+	token := w.token()
+	came := w.probes.expect(token).came
+	defer w.probes.forget(token)
 	if _, err := s.Publish(ctx, r.uri, client.Args(token), nil); err != nil {
 		return false
 	}
@@ -106,22 +104,22 @@ func (h healing) all() time.Duration { return max(h.tables, h.routes) }
 
 // heal waits until all nodes reach each other, have equal tables, and every route works from every
 // node.
-func (l *lab) heal(ctx context.Context) (h healing, err error) {
+func (w *Workload) heal(ctx context.Context) (h healing, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, healTime, fmt.Errorf("not healed in %v", healTime))
 	defer cancel()
 	began := time.Now()
 	var wg sync.WaitGroup
 	var tableErr error
 	wg.Go(func() {
-		tableErr = l.awaitTables(ctx)
+		tableErr = w.awaitTables(ctx)
 		h.tables = time.Since(began)
 	})
 	var mu sync.Mutex
 	var dead []error
-	for i := range l.processes {
-		for _, r := range l.routes() {
+	for i := range w.processes {
+		for _, r := range w.routes() {
 			wg.Go(func() {
-				err := l.awaitRoute(ctx, i, r)
+				err := w.awaitRoute(ctx, i, r)
 				mu.Lock()
 				defer mu.Unlock()
 				h.routes = max(h.routes, time.Since(began))
@@ -139,19 +137,19 @@ func (l *lab) heal(ctx context.Context) (h healing, err error) {
 // awaitRoute probes the route from node i until it works or its owner's session
 // ends. It publishes at every poll instead of waiting for an event that may be
 // lost.
-func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
-	token := l.token()
-	came := l.probes.expect(token).came
-	defer l.probes.forget(token)
+func (w *Workload) awaitRoute(ctx context.Context, i int, r route) error {
+	token := w.token()
+	came := w.probes.expect(token).came
+	defer w.probes.forget(token)
 	for {
-		s := l.roleClients["prober"][i].now.Load()
+		s := w.roleClients["prober"][i].now.Load()
 		switch {
-		case !l.owned(r):
+		case !w.owned(r):
 			return nil
 		case s == nil:
 		case r.kind == toSubscriber:
 			s.Publish(ctx, r.uri, client.Args(token), nil) // a failure is retried
-		case l.works(ctx, s, r):
+		case w.works(ctx, s, r):
 			return nil
 		}
 		select {
@@ -165,40 +163,40 @@ func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
 }
 
 // owned reports whether the route should still work.
-func (l *lab) owned(r route) bool { return slices.Contains(l.routes(), r) }
+func (w *Workload) owned(r route) bool { return slices.Contains(w.routes(), r) }
 
 // awaitTables waits until all nodes are ready, reach each other and have equal tables.
-func (l *lab) awaitTables(ctx context.Context) error {
-	return systems.Await(ctx, l.cluster, pollInterval, func() error {
-		return scrape.Converged(systems.Views(ctx, l.cluster))
+func (w *Workload) awaitTables(ctx context.Context) error {
+	return systems.Await(ctx, w.cluster, pollInterval, func() error {
+		return scrape.Converged(systems.Views(ctx, w.cluster))
 	})
 }
 
 // verify probes all routes again, and checks that unregistered procedures are
 // gone. A healed cluster must stay healed.
-func (l *lab) verify(ctx context.Context) {
-	l.mu.Lock()
-	removed := l.removed
-	l.removed = nil
-	l.mu.Unlock()
-	routes := l.routes()
+func (w *Workload) verify(ctx context.Context) {
+	w.mu.Lock()
+	removed := w.removed
+	w.removed = nil
+	w.mu.Unlock()
+	routes := w.routes()
 	var wg sync.WaitGroup
-	for i := range l.processes {
+	for i := range w.processes {
 		wg.Go(func() {
-			s := l.roleClients["prober"][i].now.Load()
+			s := w.roleClients["prober"][i].now.Load()
 			if s == nil {
-				l.violation("no client is connected to %s after the heal", nodeName(i))
+				w.violation("no client is connected to %s after the heal", nodeName(i))
 				return
 			}
 			for _, r := range routes {
-				if !l.works(ctx, s, r) && ctx.Err() == nil && l.owned(r) {
-					l.violation("%v no longer works from %s after the heal", r, nodeName(i))
+				if !w.works(ctx, s, r) && ctx.Err() == nil && w.owned(r) {
+					w.violation("%v no longer works from %s after the heal", r, nodeName(i))
 				}
 			}
 			for _, uri := range removed {
 				if _, err := s.Call(ctx, uri, client.Payload{}, nil); !client.HasURI(err, wamp.ErrNoSuchProcedure) &&
 					ctx.Err() == nil {
-					l.violation("%s was unregistered, but a call from %s did not fail with no_such_procedure: %v",
+					w.violation("%s was unregistered, but a call from %s did not fail with no_such_procedure: %v",
 						uri, nodeName(i), err)
 				}
 			}
@@ -209,27 +207,27 @@ func (l *lab) verify(ctx context.Context) {
 
 // measureVisible measures the time from SUBSCRIBED or REGISTERED until the new
 // route works from all other nodes.
-func (l *lab) measureVisible(ctx context.Context, fault int) error {
+func (w *Workload) measureVisible(ctx context.Context, fault int) error {
 	for k := range visibleSamples {
-		owner := (fault + k) % len(l.processes)
-		s := l.roleClients["fresh"][owner].now.Load()
+		owner := (fault + k) % len(w.processes)
+		s := w.roleClients["fresh"][owner].now.Load()
 		if s == nil {
 			return fmt.Errorf("no client at %s", nodeName(owner))
 		}
 		r := route{routeKind(k % 2), owner, fmt.Sprintf("lab.visible.f%d.%d", fault, k)}
-		remove, err := l.grant(ctx, s, r)
+		remove, err := w.grant(ctx, s, r)
 		if err != nil {
 			return fmt.Errorf("%v: %w", r, err)
 		}
 		granted := time.Now()
 		var wg sync.WaitGroup
-		for i := range l.processes {
-			if p := l.roleClients["prober"][i].now.Load(); i != owner && p != nil {
-				wg.Go(func() { l.awaitVisible(ctx, p, r) })
+		for i := range w.processes {
+			if p := w.roleClients["prober"][i].now.Load(); i != owner && p != nil {
+				wg.Go(func() { w.awaitVisible(ctx, p, r) })
 			}
 		}
 		wg.Wait()
-		l.report.Visible.Add(time.Since(granted))
+		w.report.Visible.Add(time.Since(granted))
 		if err := errors.Join(ctx.Err(), remove(ctx)); err != nil {
 			return fmt.Errorf("%v: %w", r, err)
 		}
@@ -239,9 +237,9 @@ func (l *lab) measureVisible(ctx context.Context, fault int) error {
 
 // grant creates the route's subscription or registration, and returns a
 // function that removes it.
-func (l *lab) grant(ctx context.Context, s *session, r route) (remove func(context.Context) error, err error) {
+func (w *Workload) grant(ctx context.Context, s *session, r route) (remove func(context.Context) error, err error) {
 	if r.kind == toSubscriber {
-		u, err := s.Subscribe(ctx, r.uri, wamp.Exact, l.probed)
+		u, err := s.Subscribe(ctx, r.uri, wamp.Exact, w.probed)
 		if err != nil {
 			return nil, err
 		}
@@ -259,14 +257,14 @@ func (l *lab) grant(ctx context.Context, s *session, r route) (remove func(conte
 
 // awaitVisible probes the route every visibleEvery until it works, without
 // waiting for events that may be lost.
-func (l *lab) awaitVisible(ctx context.Context, s *session, r route) {
+func (w *Workload) awaitVisible(ctx context.Context, s *session, r route) {
 	if r.kind == toCallee {
-		task.Until(ctx, visibleEvery, func() bool { return l.works(ctx, s, r) })
+		task.Until(ctx, visibleEvery, func() bool { return w.works(ctx, s, r) })
 		return
 	}
-	token := l.token()
-	came := l.probes.expect(token).came
-	defer l.probes.forget(token)
+	token := w.token()
+	came := w.probes.expect(token).came
+	defer w.probes.forget(token)
 	task.Resend(ctx, visibleEvery, came, func() error {
 		_, err := s.Publish(ctx, r.uri, client.Args(token), nil)
 		return err
@@ -275,45 +273,43 @@ func (l *lab) awaitVisible(ctx context.Context, s *session, r route) {
 
 // checkLosses reports missing events that the nodes' metrics do not account
 // for. It reports each loss only once.
-func (l *lab) checkLosses() {
-	n, ways := l.lossCounters.uncounted(l.ledger.missing())
-	if n > l.uncounted {
-		l.violationLocked(fmt.Sprintf("%d events are missing that no node counted as lost: %s", n-l.uncounted, ways))
+func (w *Workload) checkLosses() {
+	n, ways := w.lossCounters.uncounted(w.ledger.missing())
+	if n > w.uncounted {
+		w.violationLocked(fmt.Sprintf("%d events are missing that no node counted as lost: %s", n-w.uncounted, ways))
 	}
-	l.uncounted = n
+	w.uncounted = n
 }
 
-// finish stops the traffic, waits for events in flight, and runs the final
-// checks.
-func (l *lab) finish(ctx context.Context) error {
-	l.quiet.Store(true)
+// Finish stops the traffic, waits for events in flight, and runs the final checks.
+func (w *Workload) Finish(ctx context.Context) {
+	w.quiet.Store(true)
 	task.Within(ctx, settleTime, pollInterval, func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return l.ledger.behind() == 0
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.ledger.behind() == 0
 	})
 	scraping, done := context.WithTimeout(context.WithoutCancel(ctx), settleTime)
 	defer done()
-	l.scrape(scraping)
+	w.scrape(scraping)
 	strays := uint64(0)
-	for _, roleClients := range l.roleClients {
+	for _, roleClients := range w.roleClients {
 		for _, t := range roleClients {
 			if s := t.now.Load(); s != nil {
 				strays += s.UnmatchedResponseCount()
 			}
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.ledger.close()
-	l.ledger.tally.AnsweredTwice += l.strays + strays
-	l.report.Tally, l.report.Counted = l.ledger.tally, l.lossCounters.total()
-	l.checkLosses()
-	if n := l.ledger.tally.AnsweredTwice; n > 0 {
-		l.violationLocked(fmt.Sprintf("%d requests got two replies", n))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ledger.close()
+	w.ledger.tally.AnsweredTwice += w.strays + strays
+	w.report.Counted = w.lossCounters.total()
+	w.checkLosses()
+	if n := w.ledger.tally.AnsweredTwice; n > 0 {
+		w.violationLocked(fmt.Sprintf("%d requests got two replies", n))
 	}
-	if n := l.ledger.overdue(l.now(), callTimeout); n > 0 {
-		l.violationLocked(fmt.Sprintf("%d calls got no reply", n))
+	if n := w.ledger.overdue(w.now(), callTimeout); n > 0 {
+		w.violationLocked(fmt.Sprintf("%d calls got no reply", n))
 	}
-	return nil
 }

@@ -1,6 +1,4 @@
-//go:build linux
-
-package netlab
+package plain
 
 import (
 	"context"
@@ -9,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -25,12 +24,12 @@ const (
 // ends. Each session is a separate party in the ledger, because the guarantees
 // apply per session.
 type roleClient struct {
-	lab    *lab
-	role   string
-	at     *process
-	begin  func(ctx context.Context, s *session) error
-	number int
-	now    atomic.Pointer[session] // the current session, or nil
+	workload *Workload
+	role     string
+	at       *process
+	begin    func(ctx context.Context, s *session) error
+	number   int
+	now      atomic.Pointer[session] // the current session, or nil
 }
 
 // session is one WAMP session of a client.
@@ -49,9 +48,9 @@ func (c *roleClient) keep(ctx context.Context) {
 		s, cancel, err := c.connect(ctx)
 		if err != nil {
 			if ctx.Err() == nil && s != nil && c.at.deaths.Load() == deaths {
-				c.lab.violation("%s could not set up its session: %v", s.name, err)
+				c.workload.violation("%s could not set up its session: %v", s.name, err)
 			}
-			Pause(ctx, redialPause)
+			task.Pause(ctx, redialPause)
 			continue
 		}
 		select {
@@ -61,9 +60,9 @@ func (c *roleClient) keep(ctx context.Context) {
 		c.now.Store(nil)
 		cancel()
 		if ctx.Err() == nil && c.at.deaths.Load() == deaths {
-			c.lab.violation("the session of %s ended although its node was not killed: %v", s.name, s.lost.Load())
+			c.workload.violation("the session of %s ended although its node was not killed: %v", s.name, s.lost.Load())
 		}
-		c.lab.ends(s)
+		c.workload.ends(s)
 		s.Close()
 	}
 }
@@ -77,7 +76,7 @@ func (c *roleClient) connect(ctx context.Context) (*session, context.CancelFunc,
 	s := &session{party: party{name: fmt.Sprintf("%s.%s.%d", c.role, c.at.name, c.number), node: c.at.name}, at: c.at}
 	var err error
 	s.Client, err = client.Dial(setup, client.Config{
-		URLs: []string{c.lab.url(c.at.node)}, Serializer: c.at.serializer(), NoReconnect: true, Agent: s.name,
+		URLs: []string{c.at.url}, Serializer: c.at.serializer, NoReconnect: true, Agent: s.name,
 		Notify: func(n client.Notice) {
 			if n.Err != nil {
 				s.lost.Store(n.Err.Error())

@@ -1,7 +1,6 @@
-package netlab
+package figure
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -50,46 +49,11 @@ func TestFigureGoals(t *testing.T) {
 	if !f.Missed() {
 		t.Error("an outlier did not miss the exact goal")
 	}
+	if want := "goal: p50 <= 3ns, each <= 15ns: MISSED"; !strings.HasSuffix(f.String(), want) {
+		t.Errorf("the figure reads %q, want the ending %q", &f, want)
+	}
 	f = Figure{P50: 3, P99: 15, all: []time.Duration{4, 4, 4}}
 	if !f.Missed() {
 		t.Error("a median above its goal was not reported")
-	}
-}
-
-func TestReport(t *testing.T) {
-	r := newReport(9, 5)
-	r.Faults = []Kind{Split, KillOne, Split}
-	r.Heal.Add(400 * time.Millisecond)
-	r.CutError.Add(4 * time.Second)
-	r.Violations = []Violation{{2, "an event came twice"}}
-	var text, line strings.Builder
-	r.Text(&text)
-	for _, want := range []string{
-		"3 faults, 5 nodes, seed 9", "each <= 1.5s: MISSED", "p99 <= 15s: reached", "p99 <= 20ms: not measured",
-		"VIOLATION (fault 2): an event came twice", "violations: 1",
-	} {
-		if !strings.Contains(text.String(), want) {
-			t.Errorf("no %q in:\n%s", want, text.String())
-		}
-	}
-	if err := r.JSON(&line); err != nil {
-		t.Fatal(err)
-	}
-	var got struct {
-		Seed    uint64
-		Kinds   map[Kind]int
-		Figures map[string]struct {
-			Count  int
-			Max    float64 `json:"max_ms"`
-			Missed bool
-		}
-		Broken []Violation
-	}
-	if err := json.Unmarshal([]byte(line.String()), &got); err != nil {
-		t.Fatal(err)
-	}
-	if got.Seed != 9 || got.Kinds[Split] != 2 || got.Figures["heal"].Max != 400 || !got.Figures["cut_error"].Missed ||
-		len(got.Broken) != 1 {
-		t.Errorf("%+v from %s", got, line.String())
 	}
 }

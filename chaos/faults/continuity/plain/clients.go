@@ -1,6 +1,4 @@
-//go:build linux
-
-package netlab
+package plain
 
 import (
 	"context"
@@ -28,7 +26,7 @@ const (
 	// callTimeout is how long a call may wait for its final reply. A silent
 	// partition is detected after 1.5 s, but a stopped node can delay a reply for
 	// the length of the longest fault.
-	callTimeout = longest + 5*time.Second
+	callTimeout = MaxSuspension + 5*time.Second
 )
 
 const (
@@ -41,9 +39,9 @@ func probeTopic(node string) string { return "lab.probe." + node }
 func echoOf(node string) string     { return "lab.echo." + node }
 func hangOf(node string) string     { return "lab.hang." + node }
 
-func (l *lab) talker(_ context.Context, s *session) error {
-	l.spawn(func() {
-		for seq := uint64(1); !l.quiet.Load(); seq++ {
+func (w *Workload) talker(_ context.Context, s *session) error {
+	w.spawn(func() {
+		for seq := uint64(1); !w.quiet.Load(); seq++ {
 			_, err := s.Publish(s.ctx, talkTopic(s.node), client.Args(s.name, s.node, seq),
 				&client.PublishOptions{Acknowledge: true})
 			if err != nil {
@@ -51,15 +49,15 @@ func (l *lab) talker(_ context.Context, s *session) error {
 				// why a session ended.
 				var refusal *client.Error
 				if s.ctx.Err() == nil && errors.As(err, &refusal) {
-					l.violation("%s: event %d was rejected: %v", s.name, seq, refusal)
+					w.violation("%s: event %d was rejected: %v", s.name, seq, refusal)
 				}
 				return
 			}
-			l.withLedger(func(g *ledger) string {
+			w.withLedger(func(g *ledger) string {
 				g.published(s.party, seq)
 				return ""
 			})
-			if Pause(s.ctx, talkEvery) != nil {
+			if task.Pause(s.ctx, talkEvery) != nil {
 				return
 			}
 		}
@@ -67,15 +65,15 @@ func (l *lab) talker(_ context.Context, s *session) error {
 	return nil
 }
 
-func (l *lab) listener(ctx context.Context, s *session) error {
+func (w *Workload) listener(ctx context.Context, s *session) error {
 	hear := func(e client.Event) {
 		var from party
 		var seq uint64
 		if err := e.Payload.Decode(&from.name, &from.node, &seq); err != nil {
-			l.violation("%s received an event that no talker published: %v", s.name, err)
+			w.violation("%s received an event that no talker published: %v", s.name, err)
 			return
 		}
-		l.withLedger(func(g *ledger) string {
+		w.withLedger(func(g *ledger) string {
 			if wrong := g.received(from, s.party, seq); wrong != "" {
 				return "event " + wrong + ": from " + from.name + " at " + s.name
 			}
@@ -89,17 +87,17 @@ func (l *lab) listener(ctx context.Context, s *session) error {
 			return err
 		}
 	} else {
-		for _, p := range l.processes {
+		for _, p := range w.processes {
 			if _, err := s.Subscribe(ctx, talkTopic(p.name), wamp.Exact, hear); err != nil {
 				return err
 			}
 		}
 	}
-	_, err := s.Subscribe(ctx, probeTopic(s.node), wamp.Exact, l.probed)
+	_, err := s.Subscribe(ctx, probeTopic(s.node), wamp.Exact, w.probed)
 	return err
 }
 
-func (l *lab) callee(ctx context.Context, s *session) error {
+func (w *Workload) callee(ctx context.Context, s *session) error {
 	echo := func(_ context.Context, inv *client.Invocation) (client.Payload, error) {
 		var caller string
 		var seq uint64
@@ -107,7 +105,7 @@ func (l *lab) callee(ctx context.Context, s *session) error {
 			return client.Payload{}, err
 		}
 		if seq > 0 { // probes use 0
-			l.withLedger(func(g *ledger) string {
+			w.withLedger(func(g *ledger) string {
 				if wrong := g.ran(caller, s.name, seq); wrong != "" {
 					return "call " + wrong + ": from " + caller + " at " + s.name
 				}
@@ -121,7 +119,7 @@ func (l *lab) callee(ctx context.Context, s *session) error {
 		if err := inv.Payload.Decode(&token); err != nil {
 			return client.Payload{}, err
 		}
-		release := l.hangs.arrived(token)
+		release := w.hangs.arrived(token)
 		select {
 		case <-ctx.Done():
 			return client.Payload{}, context.Cause(ctx)
@@ -149,29 +147,29 @@ func (l *lab) callee(ctx context.Context, s *session) error {
 	return nil
 }
 
-func (l *lab) caller(_ context.Context, s *session) error {
-	l.spawn(func() {
-		for seq := uint64(1); !l.quiet.Load(); seq++ {
-			target := int(seq) % (len(l.processes) + 1)
+func (w *Workload) caller(_ context.Context, s *session) error {
+	w.spawn(func() {
+		for seq := uint64(1); !w.quiet.Load(); seq++ {
+			target := int(seq) % (len(w.processes) + 1)
 			procedure := shared
-			if target < len(l.processes) {
+			if target < len(w.processes) {
 				procedure = echoOf(nodeName(target))
 			}
-			began := l.now()
-			l.withLedger(func(g *ledger) string {
+			began := w.now()
+			w.withLedger(func(g *ledger) string {
 				g.called(s.name, seq, began)
 				return ""
 			})
 			call, err := s.StartCall(s.ctx, procedure, client.Args(s.name, seq), nil)
 			if err != nil {
-				l.withLedger(func(g *ledger) string {
-					g.abandoned(s.name, seq, l.now())
+				w.withLedger(func(g *ledger) string {
+					g.abandoned(s.name, seq, w.now())
 					return ""
 				})
 				return
 			}
-			l.spawn(func() { l.settle(s, call, seq, target, began) })
-			if Pause(s.ctx, callEvery) != nil {
+			w.spawn(func() { w.settle(s, call, seq, target, began) })
+			if task.Pause(s.ctx, callEvery) != nil {
 				return
 			}
 		}
@@ -180,12 +178,12 @@ func (l *lab) caller(_ context.Context, s *session) error {
 }
 
 // settle waits for a call to end and records the outcome.
-func (l *lab) settle(s *session, call *client.PendingCall, seq uint64, target int, began time.Duration) {
+func (w *Workload) settle(s *session, call *client.PendingCall, seq uint64, target int, began time.Duration) {
 	_, err := call.Next(context.Background())
-	now := l.now()
+	now := w.now()
 	var refusal *client.Error
 	failed := errors.As(err, &refusal)
-	l.withLedger(func(g *ledger) string {
+	w.withLedger(func(g *ledger) string {
 		if err != nil && !failed {
 			g.abandoned(s.name, seq, now)
 		} else {
@@ -193,20 +191,20 @@ func (l *lab) settle(s *session, call *client.PendingCall, seq uint64, target in
 		}
 		return ""
 	})
-	if failed && !l.excused(s.at.node, target, began) {
-		l.violation("a call from %s to %s failed although no fault separates them: %v",
-			s.node, l.nameOf(target), refusal)
+	if failed && !w.excused(s.at.node, target, began) {
+		w.violation("a call from %s to %s failed although no fault separates them: %v",
+			s.node, w.nameOf(target), refusal)
 	}
 }
 
 // idle is the setup function of a client that generates no traffic of its own.
-func (l *lab) idle(context.Context, *session) error { return nil }
+func (w *Workload) idle(context.Context, *session) error { return nil }
 
 // probed handles a probe event.
-func (l *lab) probed(e client.Event) {
+func (w *Workload) probed(e client.Event) {
 	var token string
 	if e.Payload.Decode(&token) == nil {
-		l.probes.arrived(token)
+		w.probes.arrived(token)
 	}
 }
 

@@ -1,7 +1,8 @@
-package netlab
+package figure
 
 import (
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"kleeblatt/internal/testing/stats"
@@ -19,6 +20,9 @@ type Figure struct {
 
 // Add records a sample.
 func (f *Figure) Add(d time.Duration) { f.all = append(f.all, d) }
+
+// Len returns the number of samples.
+func (f *Figure) Len() int { return len(f.all) }
 
 // Of returns the p-quantile by the nearest-rank method, for p from 0 to 1. It
 // returns 0 if there are no samples.
@@ -65,4 +69,29 @@ func Short(d time.Duration) time.Duration {
 		return d.Round(time.Millisecond)
 	}
 	return d.Round(10 * time.Microsecond)
+}
+
+// String returns the percentiles, and a verdict if the figure has a goal.
+func (f *Figure) String() string {
+	text := fmt.Sprintf("%-23s p50 %-9v p99 %-9v max %-9v of %-5d",
+		f.Name, Short(f.Of(0.5)), Short(f.Of(0.99)), Short(f.Of(1)), f.Len())
+	if f.P99 == 0 {
+		return text
+	}
+
+	goal := fmt.Sprint("p99 <= ", f.P99)
+	if f.Exact {
+		goal = fmt.Sprint("each <= ", f.P99)
+	}
+	if f.P50 > 0 {
+		goal = fmt.Sprintf("p50 <= %v, %s", f.P50, goal)
+	}
+
+	verdict := "reached"
+	if f.Len() == 0 {
+		verdict = "not measured"
+	} else if f.Missed() {
+		verdict = "MISSED"
+	}
+	return fmt.Sprintf("%s goal: %s: %s", text, goal, verdict)
 }

@@ -1,0 +1,2 @@
+// Package figure summarizes measured durations, and compares them with their goals.
+package figure
