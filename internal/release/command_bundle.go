@@ -33,7 +33,8 @@ func BundleCommand(args []string, out, stderr io.Writer) int {
 		if *extrasDir == "" || *outDir == "" || flags.NArg() == 0 {
 			return usageError{errors.New("bundle needs --with, --out and a binary")}
 		}
-		if o.Time, err = timestamp(); err != nil {
+		o.Time, err = timestamp()
+		if err != nil {
 			return err
 		}
 		return writeBundles(flags.Args(), *extrasDir, *outDir, o, out)

@@ -44,7 +44,8 @@ func ImageCommand(args []string, out, stderr io.Writer) int {
 		if flags.NArg() > 0 {
 			return usageError{errors.New("image accepts no positional arguments")}
 		}
-		if o.Time, err = timestamp(); err != nil {
+		o.Time, err = timestamp()
+		if err != nil {
 			return err
 		}
 		if len(binaries) == 0 {
