@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/wamp"
 )
 
 // Replicator replaces gossip as the protocol that spreads subscriptions and registrations. The
@@ -15,6 +16,9 @@ import (
 // All methods but Close are called on the cluster loop and must not block. They may call the host,
 // and store strings.
 type Replicator interface {
+	// TakesOnlySingleOwners reports whether the replicator leaves subscriptions and shared
+	// registrations to gossip. The result must not change.
+	TakesOnlySingleOwners() bool
 	// Propose adds or removes an element of this node. If it returns false, gossip takes the
 	// change. Otherwise the replicator calls the host's Applied or Refused, now or later, unless
 	// the token is 0.
@@ -54,6 +58,8 @@ type ReplicatorHost interface {
 	// Reached ends the barrier with the given token. The counts are the nodes that have confirmed
 	// the changes, and the nodes that were expected to.
 	Reached(token uint64, acked, expected int)
+	// ContinueBarrier passes the barrier on to gossip, which ends it within the given duration.
+	ContinueBarrier(token uint64, wait time.Duration)
 	// Changed reports that the result of Ready may have changed.
 	Changed()
 }
@@ -72,7 +78,12 @@ type ReplicatorConfig struct {
 func (c *Cluster) ReplicatorHost() ReplicatorHost { return replicatorHost{c} }
 
 // SetReplicator must be called before the loop starts.
-func (c *Cluster) SetReplicator(r Replicator) { c.tableReplication.replicator = r }
+func (c *Cluster) SetReplicator(r Replicator) {
+	c.tableReplication.replicator = r
+	c.tables.DelegateConflicts(func(invoke wamp.Invoke) bool {
+		return invoke == wamp.Single || !r.TakesOnlySingleOwners()
+	})
+}
 
 type replicatorHost struct{ cluster *Cluster }
 
@@ -134,6 +145,10 @@ func (h replicatorHost) Remove(node, element string) {
 
 func (h replicatorHost) Reached(token uint64, acked, expected int) {
 	h.cluster.endBarrier(token, acked, expected)
+}
+
+func (h replicatorHost) ContinueBarrier(token uint64, wait time.Duration) {
+	h.cluster.startGossipBarrier(token, wait)
 }
 
 func (h replicatorHost) Changed() { h.cluster.readiness.needsRecheck = true }

@@ -11,7 +11,7 @@ import (
 // This file implements options.x_barrier, which delays a reply until every peer
 // that this node routes to has the change. The node queries each peer for its
 // own last committed entry. Pending barriers share these queries, and at most
-// one is in flight per peer.
+// one is in flight per peer. The hybrid then also waits for its gossiped changes.
 
 // barrier is a reply that waits for the peers.
 type barrier struct {
@@ -30,11 +30,7 @@ type witness struct {
 
 // Barrier implements cluster.Replicator.
 func (r *replicator) Barrier(token uint64, wait time.Duration) {
-	b := barrier{token: token, until: time.Now().Add(wait)}
-	if x := r.table.nodes[r.name]; x != nil && x.epoch == r.epoch {
-		b.seq = x.seq
-	}
-	r.barriers = append(r.barriers, b)
+	r.barriers = append(r.barriers, barrier{token: token, seq: r.changedSeq, until: time.Now().Add(wait)})
 	r.reached()
 }
 
@@ -44,16 +40,23 @@ func (r *replicator) reached() {
 	for len(r.barriers) > 0 && r.acked(r.barriers[0].seq) == len(r.shown) {
 		b := r.barriers[0]
 		r.barriers = slices.Delete(r.barriers, 0, 1)
-		r.host.Reached(b.token, len(r.shown), len(r.shown))
+		if r.style.isHybrid {
+			r.host.ContinueBarrier(b.token, time.Until(b.until))
+		} else {
+			r.host.Reached(b.token, len(r.shown), len(r.shown))
+		}
 	}
-	if len(r.barriers) == 0 {
-		return
+	if len(r.barriers) > 0 {
+		r.queryPeers(r.barriers[len(r.barriers)-1].seq)
 	}
-	last := r.barriers[len(r.barriers)-1].seq
+}
+
+// queryPeers queries the routable peers that have not confirmed the local entry seq.
+func (r *replicator) queryPeers(seq uint64) {
 	for name := range r.shown {
-		if w := r.witness(name); w != nil && !w.asking && w.has < last {
+		if w := r.witness(name); w != nil && !w.asking && w.has < seq {
 			w.asking = true
-			w.requests <- last
+			w.requests <- seq
 		}
 	}
 }

@@ -247,7 +247,7 @@ func overBoth(t *testing.T, test func(t *testing.T, tables string)) {
 // The baselines route events and calls between nodes, and reject a second owner
 // of a procedure.
 func TestCluster(t *testing.T) {
-	for _, tables := range []string{"gossip", "raft-lan", "raft-etcd", "raft-paper"} {
+	for _, tables := range []string{"gossip", "raft-lan", "raft-etcd", "raft-paper", "hybrid"} {
 		t.Run(tables, func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, Config{Tables: tables, Voters: 3}, 3)

@@ -108,6 +108,12 @@
 // node that stalls for longer than that margin can still deliver a call too
 // late; preventing that takes fencing tokens in the application.
 //
+// hybrid is raft-lease with only the single-owner registrations in the log.
+// Subscriptions and shared registrations use gossip, with kleeblatt's waits for
+// near nodes, and need neither a leader nor a lease. If a single-owner and a
+// shared registration of one procedure race, the earlier one wins afterwards, as
+// in kleeblatt.
+//
 // This package is for experiments only: the Raft port has no authentication or
 // encryption.
 //

@@ -1,6 +1,7 @@
 package baseline
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -54,6 +55,32 @@ func TestLeaseLapses(t *testing.T) {
 		_, err := c.Subscribe(ctx(t), "new.topic", wamp.Exact, func(client.Event) {})
 		return uriOf(err) == wamp.ErrUnavailable
 	})
+}
+
+// Without a majority, the hybrid refuses only single-owner registrations.
+func TestHybridWithoutMajority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a lease to lapse")
+	}
+	t.Parallel()
+	l := newLab(t, Config{Tables: "hybrid", Voters: 5}, 4)
+	l.voters(0, 4)
+
+	l.nodes[1].Close()
+	l.nodes[0].Close()
+	c := l.client(2)
+	attempt := 0
+	l.eventually("a rejection", func() bool {
+		attempt++
+		_, err := c.Register(ctx(t), fmt.Sprint("exclusive.", attempt), nil, nothing)
+		return uriOf(err) == wamp.ErrUnavailable
+	})
+
+	l.expectEvent(2, 3, "new.topic")
+	if _, err := c.Register(ctx(t), "shared", &client.RegisterOptions{Invoke: wamp.RoundRobin}, nothing); err != nil {
+		t.Fatalf("register a shared procedure without a majority: %v", err)
+	}
+	l.calls(3, "shared")
 }
 
 // The leader frees a procedure only after its owner's lease has lapsed, even if membership reports

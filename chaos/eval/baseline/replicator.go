@@ -66,6 +66,7 @@ type replicator struct {
 	awaitedCount int       // the number of queued changes that a client waits for
 	flight       []batch   // in flight, ordered by seq
 	seq          uint64    // of the last batch
+	changedSeq   uint64    // of the last committed batch that had changes, unlike a mere renewal of the lease
 	lastProgress time.Time // the last local commit or retry, or when flight became non-empty
 	lastProposal time.Time // when the last batch was proposed
 	flushing     bool      // a flush is scheduled
@@ -107,8 +108,15 @@ type member struct {
 	free  bool      // it replied that it belongs to no cluster
 }
 
+// TakesOnlySingleOwners implements cluster.Replicator.
+func (r *replicator) TakesOnlySingleOwners() bool { return r.style.isHybrid }
+
 // Propose implements cluster.Replicator.
 func (r *replicator) Propose(add bool, element string, token uint64) bool {
+	if r.style.isHybrid && !isExclusive(element) {
+		return false
+	}
+
 	taken := wire.IsInterestOrRegistration(element)
 	if !taken {
 		if !r.style.sessions || !wire.IsSession(element) {
@@ -271,12 +279,18 @@ func (r *replicator) counted(refused func(i int) bool) {
 	r.lastProgress = time.Now()
 	r.enforceLease(r.lastProgress)
 	r.leases.renewOwn(b.proposedAt)
+	if len(b.changes) > 0 {
+		r.changedSeq = b.e.seq
+	}
 	for i := range b.changes {
 		r.decided(&b.changes[i], refused(i))
 	}
 	if !r.ready && !r.leases.lapsed(r.lastProgress) {
 		r.ready = true
 		r.host.Changed()
+	}
+	if r.style.isHybrid {
+		r.queryPeers(r.changedSeq) // in advance, so that the barrier of a later subscription need not wait for that
 	}
 	r.flushSoon()
 }

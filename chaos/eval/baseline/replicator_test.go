@@ -74,6 +74,9 @@ func (h *harness) Remove(node, element string)      { h.notify("remove %s", node
 func (h *harness) Reached(token uint64, acked, of int) {
 	h.notify("reached %d by %d of %d", token, acked, of)
 }
+func (h *harness) ContinueBarrier(token uint64, _ time.Duration) {
+	h.notify("gossip barrier %d", token)
+}
 func (h *harness) Changed() { h.notify("ready") }
 
 // The following methods implement journal.
@@ -174,6 +177,20 @@ func TestBarrier(t *testing.T) {
 	s.expect(t, "reached 3 by 1 of 2")
 	s.Hidden("b")
 	s.expect(t, "reached 4 by 1 of 1")
+}
+
+// The hybrid's barrier does not wait for the peers to confirm a renewal of the lease.
+func TestHybridPassesBarrierToGossip(t *testing.T) {
+	s := newHarness(style{isHybrid: true})
+	s.Member("a", place{addr: "127.0.0.1:1", epoch: 1}.tag(), true)
+	s.Shown("a")
+	s.flush()
+	s.commit(nil)
+	s.notifications = nil
+
+	s.Barrier(1, time.Minute)
+
+	s.expect(t, "gossip barrier 1")
 }
 
 // A node's rows reach the routing tables in log order, and only while the node

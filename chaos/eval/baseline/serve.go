@@ -20,14 +20,15 @@ import (
 )
 
 const usage = `usage: kleeblatt-chaos node [--tables KIND] [--voters 3|5] [--log HOST:PORT]
-       [--log-advertise HOST:PORT] [--status HOST:PORT] [OPTION]…
+       [--log-advertise HOST:PORT] [--status HOST:PORT] [--one-way-delay D] [OPTION]…
 
 Runs one node with the options of "kleeblatt serve", but replicates subscriptions and registrations with
 another protocol. A node without --join bootstraps the cluster.
 
 The Raft log listens at --log, or on a free port of the --gossip host. The node advertises that address to
 its peers, or --log-advertise if it is behind a proxy. With Raft, /settled?nodes=N on the --status address
-returns 200 once a cluster of N nodes has a leader and all of its voters.
+returns 200 once a cluster of N nodes has a leader and all of its voters. --one-way-delay lengthens
+the election timeout and the lease for distant nodes.
 
 `
 
@@ -38,6 +39,7 @@ type Config struct {
 	Bound  time.Duration // how long a SUBSCRIBE or REGISTER waits to be committed; 0 means 5 s
 	Status string        // host:port of the HTTP status endpoint; "" disables it
 	Log    string        // host:port of the Raft listener; "" picks a free port on the gossip host
+	Delay  time.Duration // the one-way delay between the nodes
 	Told   string        // host:port advertised to peers; "" means the bound address
 }
 
@@ -53,6 +55,8 @@ func Start(c Config, cfg config.Config, log *slog.Logger) (*node.Node, error) {
 	if st == nil {
 		return node.Start(cfg, log)
 	}
+
+	st.fitTimeouts(2 * c.Delay)
 	return c.start(st, cfg, log, func(*replicator) {})
 }
 
@@ -204,8 +208,10 @@ func Node(words []string, out, stderr io.Writer) int {
 // arguments for the node.
 func (c *Config) parseFlags(words []string) (rest []string, err error) {
 	voters := strconv.Itoa(c.Voters)
+	delay := c.Delay.String()
 	own := map[string]*string{
 		"--tables": &c.Tables, "--voters": &voters, "--status": &c.Status, "--log": &c.Log, "--log-advertise": &c.Told,
+		"--one-way-delay": &delay,
 	}
 	for i := 0; i < len(words); i++ {
 		name, value, joined := strings.Cut(words[i], "=")
@@ -226,6 +232,10 @@ func (c *Config) parseFlags(words []string) (rest []string, err error) {
 	c.Voters, err = strconv.Atoi(voters)
 	if err != nil {
 		return nil, fmt.Errorf("--voters %s: must be 3 or 5", voters)
+	}
+	c.Delay, err = time.ParseDuration(delay)
+	if err != nil {
+		return nil, fmt.Errorf("--one-way-delay %s: must be a duration, such as 40ms", delay)
 	}
 	return rest, nil
 }

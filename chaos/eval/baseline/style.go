@@ -15,6 +15,7 @@ type style struct {
 	tune        func(*raft.Config)
 	etcd        time.Duration // the tick interval of etcd/raft; 0 selects hashicorp/raft
 	lease       time.Duration // the TTL of each node's lease; 0 disables leases
+	isHybrid    bool          // only single-owner registrations are in the log
 	sessions    bool          // sessions are replicated through the log too
 	flood       bool          // messages go to all nodes as soon as any node has a subscriber
 	gateway     bool          // all proposals pass through node 0
@@ -37,6 +38,10 @@ var styles = map[string]style{
 		about: "raft-etcd, and a node revokes its single-owner registrations when it cannot renew its 2 s lease",
 		tune:  func(*raft.Config) {}, etcd: 10 * time.Millisecond, lease: leaseTTL,
 	},
+	"hybrid": {
+		about: "raft-lease for single-owner registrations, and gossip for everything else",
+		tune:  func(*raft.Config) {}, etcd: 10 * time.Millisecond, lease: leaseTTL, isHybrid: true,
+	},
 	"raft-paper": {
 		about:       "a re-implementation of the 2019 design: connects wait for the log, node 0 is the gateway, messages flooded, no join barrier",
 		tune:        func(*raft.Config) {},
@@ -56,6 +61,27 @@ func lan(c *raft.Config) {
 	c.HeartbeatTimeout = 150 * time.Millisecond
 	c.ElectionTimeout = 150 * time.Millisecond
 	c.LeaderLeaseTimeout = 100 * time.Millisecond
+}
+
+// fitTimeouts lengthens the timeouts that are too short for the round trip between the nodes. An
+// election timeout lasts at least ten round trips, as etcd's tuning guide advises. A lease outlasts
+// two elections, each of which may take twice the timeout.
+func (s *style) fitTimeouts(roundTrip time.Duration) {
+	election := 10 * roundTrip
+	if s.etcd > 0 {
+		s.etcd = max(s.etcd, election/etcdElection)
+	}
+	if s.lease > 0 {
+		s.lease = max(s.lease, 4*election)
+	}
+
+	tune := s.tune
+	s.tune = func(c *raft.Config) {
+		tune(c)
+		c.HeartbeatTimeout = max(c.HeartbeatTimeout, election)
+		c.ElectionTimeout = max(c.ElectionTimeout, election)
+		c.LeaderLeaseTimeout = max(c.LeaderLeaseTimeout, election/2)
+	}
 }
 
 func styleNames() []string {

@@ -24,9 +24,6 @@ type Config struct {
 	// the same on all nodes.
 	Key    []byte
 	Realms *route.Realms
-	// Decided means that the Replicator itself refuses conflicting registrations, so a REGISTER
-	// need not wait for the peers' acknowledgements.
-	Decided bool
 	// IDMax is the largest subscription or registration id that may be derived, or 0 for
 	// wamp.MaxID. The simulator lowers it to provoke collisions.
 	IDMax uint64
@@ -93,7 +90,7 @@ type Effect struct {
 // earlier ones.
 type Tables struct {
 	nodeName                   string
-	replicatorDecidesConflicts bool
+	replicatorDecidesConflicts func(wamp.Invoke) bool // nil without a Replicator
 	realms                     *route.Realms
 	entryIDHMAC                hash.Hash
 	macBuf                     []byte
@@ -191,19 +188,18 @@ type entryToRemove struct {
 // New returns empty tables.
 func New(c Config) *Tables {
 	t := &Tables{
-		nodeName:                   c.NodeName,
-		replicatorDecidesConflicts: c.Decided,
-		realms:                     c.Realms,
-		entryIDHMAC:                hmac.New(sha256.New, c.Key),
-		changesInFlight:            map[tableKey]*pendingChange{},
-		changesByProposalID:        map[uint64]*pendingChange{},
-		registrationsByID:          map[uint64]*procedures.Registration{},
-		remoteClaims:               map[tableKey][]remoteClaim{},
-		takeoverRights:             map[calleeKey][]takeoverRight{},
-		calleesByOwner:             map[ownerTokenKey][]calleeKey{},
-		shardHashByCallee:          map[calleeKey]uint64{},
-		delayedResponses:           map[uint64]delayedResponse{},
-		maxEntryID:                 c.IDMax,
+		nodeName:            c.NodeName,
+		realms:              c.Realms,
+		entryIDHMAC:         hmac.New(sha256.New, c.Key),
+		changesInFlight:     map[tableKey]*pendingChange{},
+		changesByProposalID: map[uint64]*pendingChange{},
+		registrationsByID:   map[uint64]*procedures.Registration{},
+		remoteClaims:        map[tableKey][]remoteClaim{},
+		takeoverRights:      map[calleeKey][]takeoverRight{},
+		calleesByOwner:      map[ownerTokenKey][]calleeKey{},
+		shardHashByCallee:   map[calleeKey]uint64{},
+		delayedResponses:    map[uint64]delayedResponse{},
+		maxEntryID:          c.IDMax,
 	}
 	t.delayedResponsePool = reserve.NewSlotPool(maxPendingChanges)
 	if t.maxEntryID == 0 || t.maxEntryID > wamp.MaxID {
@@ -212,6 +208,13 @@ func New(c Config) *Tables {
 
 	t.addNewRealms()
 	return t
+}
+
+// DelegateConflicts sets the invocation policies for which the Replicator itself refuses
+// conflicting registrations. A REGISTER with such a policy need not wait for the peers'
+// acknowledgements.
+func (t *Tables) DelegateConflicts(decides func(wamp.Invoke) bool) {
+	t.replicatorDecidesConflicts = decides
 }
 
 // openRealm returns the realm with that name, and opens it if necessary; see route.Realms.Open.
@@ -581,10 +584,11 @@ func (t *Tables) beginRegister(f *pendingChange, now int64, out []Effect) []Effe
 	}
 
 	f.isTakeover = orderFromPredecessor != 0
-	if !t.replicatorDecidesConflicts && !f.isTakeover && (r == nil || len(r.Called()) < len(r.Callees)) {
+	isDelegated := t.replicatorDecidesConflicts != nil && t.replicatorDecidesConflicts(op.Invoke)
+	if !isDelegated && !f.isTakeover && (r == nil || len(r.Called()) < len(r.Callees)) {
 		f.phase = phaseApplyingClaim
 	}
-	mustWait := f.phase == phaseApplyingClaim || f.isTakeover || t.replicatorDecidesConflicts
+	mustWait := f.phase == phaseApplyingClaim || f.isTakeover || isDelegated
 	if mustWait && len(t.changesInFlight) >= maxPendingChanges {
 		return append(out, tooManyWaitingError(op, f.proposalID))
 	}

@@ -28,7 +28,7 @@ command:
 join: [--join, "{far}:{gossip}"]
 first: [nobody, others] # node 0 bootstraps the cluster
 again: [others]
-behind: [--advertise, "{far}", --log, "{host}:{log}", --log-advertise, "{far}:{log}"]
+behind: [--advertise, "{far}", --one-way-delay, "{delay}", --log, "{host}:{log}", --log-advertise, "{far}:{log}"]
 line:
   - "{program}"
   - degrade

@@ -25,6 +25,7 @@ func TestCommands(t *testing.T) {
 		"raft":   {founds, joins, true}, "raft-lan": {founds, joins, true}, "raft-etcd": {founds, joins, true},
 		"raft-paper":   {founds, founds, true},
 		"raft-etcd-1s": {founds, joins, true}, "raft-lease": {founds, joins, true},
+		"hybrid":        {founds, joins, true},
 		"kleeblatt-tcp": {joins, joins, false},
 		"nats":          {[]int{0, 0, 0}, []int{0, 0, 0}, false}, // its routes are one argument; see TestJoined
 	} {
