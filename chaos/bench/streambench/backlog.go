@@ -161,11 +161,13 @@ func (m *memoryStore) search(seq uint64) (int, bool) {
 	})
 }
 
-func (m *memoryStore) Put(r outbox.Record) error {
-	if i, found := m.search(r.Seq); found {
-		m.records[i] = r
-	} else {
-		m.records = slices.Insert(m.records, i, r)
+func (m *memoryStore) Put(records ...outbox.Record) error {
+	for _, r := range records {
+		if i, found := m.search(r.Seq); found {
+			m.records[i] = r
+		} else {
+			m.records = slices.Insert(m.records, i, r)
+		}
 	}
 	return nil
 }

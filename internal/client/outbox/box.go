@@ -52,6 +52,7 @@ type Box struct {
 	stop             context.CancelFunc
 	goroutines       sync.WaitGroup
 	senderWakeSignal chan struct{} // signals the sender that the state has changed
+	nextCommit       commitQueue
 
 	mu            sync.Mutex
 	store         Store     // nil after Close
@@ -182,39 +183,6 @@ func (b *Box) wakeSender() {
 	}
 }
 
-// Send stores a record and returns its key. value is valid JSON.
-func (b *Box) Send(value []byte) (key string, err error) {
-	if len(value) > maxRecordBytes {
-		return "", fmt.Errorf("%w: a record has %d bytes, and the limit is %d; split it",
-			client.ErrTooLarge, len(value), maxRecordBytes)
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r := Record{Seq: b.nextSeq, Key: client.NewSecret(), StoredAt: time.Now(), Value: value}
-	switch {
-	case b.store == nil:
-		return "", ErrClosed
-	case b.storedBytes+chargedRecordBytes(r) > b.options.MaxBytes:
-		return "",
-			fmt.Errorf(
-				"%w: it holds %d of %d bytes, and the record needs %d; wait for deliveries, remove rejected records, or raise MaxBytes",
-				ErrFull,
-				b.storedBytes,
-				b.options.MaxBytes,
-				chargedRecordBytes(r),
-			)
-	}
-	if err := b.store.Put(r); err != nil {
-		b.recordDamage(err)
-		return "", err
-	}
-	b.nextSeq++
-	b.pendingCount++
-	b.storedBytes += chargedRecordBytes(r)
-	b.wakeSender()
-	return r.Key, nil
-}
-
 // Status describes the backlog of a Box.
 type Status struct {
 	Pending, Failing, Rejected int
@@ -264,7 +232,7 @@ func (b *Box) findOldest() error {
 func (b *Box) firstUnsent() (Record, bool, error) {
 	for b.unsentScanSeq < b.nextSeq {
 		r, found, err := b.store.FirstAtOrAfter(b.unsentScanSeq)
-		if err != nil || !found || r.Seq >= b.nextSeq { // a Put that failed can leave a record at nextSeq
+		if err != nil || !found || r.Seq >= b.nextSeq { // a Put that failed can leave records from nextSeq on
 			return Record{}, false, err
 		}
 		if b.entriesByKey[r.Key] == nil {

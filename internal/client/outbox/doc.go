@@ -12,6 +12,7 @@
 // marks the first one. A record's rejection and its first failure are stored, so after a restart it
 // does not count as new.
 //
-// One mutex guards the Box and its Store. One goroutine chooses the records to send and deletes the
-// delivered ones in batches (sender.go, outcomes.go), and each call in flight has a goroutine.
+// One mutex guards the Box and its Store. Concurrent calls of Send share a commit (commit.go). One
+// goroutine chooses the records to send and deletes the delivered ones in batches (sender.go,
+// outcomes.go), and each call in flight has a goroutine.
 package outbox

@@ -24,8 +24,8 @@ func (f *Failure) Error() string {
 // Store holds the records of a [Box], which never calls it concurrently. A change must survive a
 // power failure once its method has returned nil.
 type Store interface {
-	// Put adds a record, or replaces the one with the same Seq.
-	Put(Record) error
+	// Put adds records in one commit. Each replaces the one with the same Seq.
+	Put(...Record) error
 	// Delete removes the records with these numbers.
 	Delete(seqs []uint64) error
 	// FirstAtOrAfter returns the first record whose Seq is at least seq. The caller may keep its

@@ -105,7 +105,8 @@ func Open(c *client.Client, path string, o Options) (*Outbox, error) {
 }
 
 // Send stores a record and returns its key, once the record would survive a power failure. It does
-// not wait for the network. The record is encoded as one argument of [client.Args].
+// not wait for the network, and concurrent calls share one write to the disk. The record is encoded
+// as one argument of [client.Args].
 func (o *Outbox) Send(record any) (key string, err error) {
 	v := client.Args(record)
 	list, keywords, err := v.JSON()

@@ -390,8 +390,8 @@ func (d *fullDisk) write(f func() error) error {
 	return f()
 }
 
-func (d *fullDisk) Put(r sender.Record) error {
-	return d.write(func() error { return d.store.Put(r) })
+func (d *fullDisk) Put(records ...sender.Record) error {
+	return d.write(func() error { return d.store.Put(records...) })
 }
 
 func (d *fullDisk) Delete(seqs []uint64) error {

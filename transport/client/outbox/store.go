@@ -158,13 +158,20 @@ func (s *store) runTransaction(transact func(func(*bolt.Tx) error) error, f func
 	return s.wrapError(err)
 }
 
-func (s *store) Put(r sender.Record) error {
+func (s *store) Put(records ...sender.Record) error {
 	return s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
 		// A write to a deleted file would succeed, and the record would be lost at the next start.
 		if s.isReplaced() {
 			return errors.New("it was deleted or replaced while it was open")
 		}
-		return errors.Join(putRecord(b, r), metaOf(b).Delete(failureKey(r.Seq)))
+
+		meta := metaOf(b)
+		for _, r := range records {
+			if err := errors.Join(putRecord(b, r), meta.Delete(failureKey(r.Seq))); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
