@@ -16,6 +16,12 @@ import (
 // maxBatchBytes is the size in bytes at which a batch takes no further message, and senders wait.
 const maxBatchBytes = 32 << 10
 
+// maxSpareBytes is the largest buffer that a batchWriter keeps for its next batch.
+const maxSpareBytes = 4 * maxBatchBytes
+
+// largeBatches holds the larger buffers, until the garbage collector takes them.
+var largeBatches sync.Pool
+
 // batchWriter combines the messages of concurrent senders into one write, because a system call
 // costs more than all other work for a small message.
 //
@@ -38,10 +44,11 @@ type batchWriter struct {
 	// The total size of the frames that have been added, taken for a write, and written.
 	addedBytes, takenBytes, writtenBytes int64
 
-	isWriting    bool          // a sender or a goroutine is responsible for writing all batches
-	blockedSince time.Time     // when the goroutine's current write began, or zero
-	progress     chan struct{} // closed when a write begins or ends; nil unless a sender waits
-	err          error         // the error of the first write that failed
+	isWriting    bool      // a sender or a goroutine is responsible for writing all batches
+	blockedSince time.Time // when the goroutine's current write began, or zero
+	batchTaken   broadcast // a write has begun, so there may be capacity
+	writeEnded   broadcast
+	err          error // the error of the first write that failed
 }
 
 func newBatchWriter(conn messageConn) *batchWriter {
@@ -74,7 +81,7 @@ func (w *batchWriter) lockWithCapacity(ctx context.Context) error {
 
 	w.mu.Lock()
 	for err == nil && w.isFull() {
-		err = w.awaitProgress(ctx)
+		err = w.await(ctx, &w.batchTaken)
 	}
 
 	w.waitingSenders--
@@ -99,6 +106,12 @@ func (w *batchWriter) add(message []byte) (err error) {
 	if len(w.frames) >= maxBatchBytes {
 		w.fullBatches = append(w.fullBatches, w.frames)
 		w.frames = nil
+	}
+
+	if len(message) > maxBatchBytes && cap(w.frames)-len(w.frames) < len(message) {
+		if large, ok := largeBatches.Get().(*[]byte); ok {
+			w.frames = append((*large)[:0], w.frames...)
+		}
 	}
 
 	before := len(w.frames)
@@ -142,7 +155,7 @@ func (w *batchWriter) unlockAfterWrite(ctx context.Context, expectMore bool) (er
 		if err != nil {
 			return err
 		}
-		err = w.awaitProgress(ctx)
+		err = w.await(ctx, &w.writeEnded)
 	}
 	return nil
 }
@@ -162,27 +175,30 @@ func (w *batchWriter) blockedFor() time.Duration {
 	return time.Since(w.blockedSince)
 }
 
-// awaitProgress releases w.mu until a write begins or ends.
-func (w *batchWriter) awaitProgress(ctx context.Context) error {
-	if w.progress == nil {
-		w.progress = make(chan struct{})
+// broadcast wakes all goroutines in batchWriter.await. It is nil unless one waits.
+type broadcast chan struct{}
+
+func (b *broadcast) signal() {
+	if *b != nil {
+		close(*b)
+		*b = nil
 	}
-	progress := w.progress
+}
+
+// await releases w.mu until b is signaled.
+func (w *batchWriter) await(ctx context.Context, b *broadcast) error {
+	if *b == nil {
+		*b = make(broadcast)
+	}
+	signaled := *b
 
 	w.mu.Unlock()
 	defer w.mu.Lock()
 	select {
-	case <-progress:
+	case <-signaled:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	}
-}
-
-func (w *batchWriter) signalProgress() {
-	if w.progress != nil {
-		close(w.progress)
-		w.progress = nil
 	}
 }
 
@@ -287,17 +303,25 @@ func (w *batchWriter) takeBatch() (batch []byte) {
 	}
 
 	w.takenBytes += int64(len(batch))
-	w.signalProgress()
+	w.batchTaken.signal()
 	return batch
+}
+
+func (w *batchWriter) recycle(batch []byte) {
+	if cap(batch) > maxSpareBytes {
+		largeBatches.Put(new(batch))
+	} else {
+		w.spare = batch[:0]
+	}
 }
 
 // endWrite records the outcome of a write. After an error it closes the connection, so the reader
 // ends the session and fails its requests.
 func (w *batchWriter) endWrite(batch []byte, err error) {
-	w.spare = resetBuffer(batch)
+	w.recycle(batch)
 	w.blockedSince = time.Time{}
 	w.err = err
-	w.signalProgress()
+	w.writeEnded.signal()
 
 	switch {
 	case err == nil:

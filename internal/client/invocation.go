@@ -107,7 +107,7 @@ func (s *session) onInvocation(m *codec.Message) {
 
 	reg.runningHandlers.Begin()
 	s.startingHandlers.Add(1)
-	s.client.goroutines.Go(func() {
+	s.client.runOnIdleGoroutine(func() {
 		defer reg.runningHandlers.End()
 		s.startingHandlers.Done()
 

@@ -38,7 +38,14 @@ func (c *Client) publishOnce(ctx context.Context, pub *oncePublication, noWait b
 		return Published{}, withdrawn(errHookAwaitsResponse)
 	}
 
+	// The caller writes the publication itself, which saves the switch to another goroutine.
+	s := c.currentSession()
+	mustSend := s != nil && !contain.InRunner() && s.becomeQueueSender()
 	isBusy, err := c.addOncePublication(pub, noWait)
+	if mustSend {
+		s.sendQueuedRequests()
+	}
+
 	if err != nil {
 		return Published{}, err
 	}

@@ -39,9 +39,21 @@ func (s *session) enqueueLocked(a responseHandler, build requestBuilder) {
 		return
 	}
 	s.queuedRequests = append(s.queuedRequests, request{a, build})
-	if len(s.queuedRequests) == 1 && !s.awaitsFlush.Load() {
+	if !s.hasQueueSender && !s.awaitsFlush.Load() {
+		s.hasQueueSender = true
 		s.client.goroutines.Go(s.sendQueuedRequests)
 	}
+}
+
+// becomeQueueSender keeps enqueueRequest from starting a goroutine. If it returns true, the caller
+// must send the queued requests without blocking first. Otherwise another goroutine does.
+func (s *session) becomeQueueSender() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	hadSender := s.hasQueueSender
+	s.hasQueueSender = true
+	return !hadSender
 }
 
 // sendQueuedRequests sends the queued requests.
@@ -135,6 +147,7 @@ func (s *session) dequeueRequest() (r request, id uint64, ok bool) {
 	defer s.mu.Unlock()
 	if len(s.queuedRequests) == 0 {
 		s.queuedRequests = nil
+		s.hasQueueSender = false
 		return r, 0, false
 	}
 

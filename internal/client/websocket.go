@@ -5,6 +5,7 @@ import (
 	"bytes"
 	crand "crypto/rand"
 	"crypto/sha1"
+	"crypto/subtle"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/textproto"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -412,26 +414,25 @@ func appendClientFrame(dst []byte, op byte, random uint64, b []byte) []byte {
 		dst = binary.BigEndian.AppendUint64(append(dst, maskBit|127), uint64(len(b)))
 	}
 
-	var key [4]byte
-	binary.LittleEndian.PutUint32(key[:], uint32(random))
-	dst = append(dst, key[:]...)
-
-	body := len(dst)
-	dst = append(dst, b...)
-	applyMask(dst[body:], key)
-	return dst
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(random))
+	return appendMasked(dst, b, uint32(random))
 }
 
-// applyMask applies the masking key to b in place, eight octets at a time.
-func applyMask(b []byte, key [4]byte) {
-	key32 := uint64(binary.LittleEndian.Uint32(key[:]))
-	key64 := key32 | key32<<32
-	for ; len(b) >= 8; b = b[8:] {
-		binary.LittleEndian.PutUint64(b, binary.LittleEndian.Uint64(b)^key64)
+// appendMasked appends b with the masking key applied. subtle.XORBytes copies and masks in one
+// pass, with vector instructions.
+func appendMasked(dst, b []byte, key uint32) []byte {
+	var keys [1 << 10]byte
+	for i := 0; i < min(len(b), len(keys)); i += 8 {
+		binary.LittleEndian.PutUint64(keys[i:], uint64(key)<<32|uint64(key))
 	}
-	for i := range b {
-		b[i] ^= key[i&3]
+
+	dst = slices.Grow(dst, len(b))
+	for len(b) > 0 {
+		n := subtle.XORBytes(dst[len(dst):cap(dst)], b, keys[:])
+		dst = dst[:len(dst)+n]
+		b = b[n:]
 	}
+	return dst
 }
 
 // appendFromReader appends exactly n bytes from r to dst. Memory grows with the bytes that arrive,

@@ -307,7 +307,8 @@ func TestControlFrameDoesNotWaitForBlockedWrite(t *testing.T) {
 
 func TestMaskAlloc(t *testing.T) {
 	b := make([]byte, 1000)
-	if n := testing.AllocsPerRun(100, func() { applyMask(b, [4]byte{1, 2, 3, 4}) }); n != 0 {
+	masked := make([]byte, 0, len(b))
+	if n := testing.AllocsPerRun(100, func() { appendMasked(masked, b, 0x04030201) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -68,7 +68,7 @@ func (c *Client) Stream(ctx context.Context, procedure string, o *StreamOptions,
 	if o == nil {
 		o = &StreamOptions{}
 	}
-	v := Args(args...)
+	v := argsFor(c.engine.Serializer(), args...)
 	if v.err != nil {
 		return nil, v.err
 	}

@@ -180,12 +180,15 @@ type Bytes []byte
 // binaryPrefix precedes the base64 encoding of a binary value in a JSON string.
 const binaryPrefix = "\x00"
 
+// quotedBinaryPrefix is the start of such a string in JSON text.
+const quotedBinaryPrefix = `"\u0000`
+
 // MarshalJSON implements [json.Marshaler] with WAMP's JSON encoding of binary values.
 func (b Bytes) MarshalJSON() ([]byte, error) {
 	if b == nil {
 		return []byte("null"), nil
 	}
-	return json.Marshal(binaryPrefix + base64.StdEncoding.EncodeToString(b))
+	return append(base64.StdEncoding.AppendEncode([]byte(quotedBinaryPrefix), b), '"'), nil
 }
 
 // UnmarshalJSON implements [json.Unmarshaler]. It accepts WAMP's JSON encoding of binary values and
@@ -246,7 +249,7 @@ func decodeBinaryValues(v any) any {
 // stripBinaryPrefix removes binaryPrefix from all JSON strings, so that encoding/json can decode
 // them into a []byte. It ignores a quote after a backslash, which cannot begin a string.
 func stripBinaryPrefix(value []byte) []byte {
-	quotedPrefix := []byte(`"\u0000`)
+	quotedPrefix := []byte(quotedBinaryPrefix)
 	if !bytes.Contains(value, quotedPrefix) {
 		return value
 	}

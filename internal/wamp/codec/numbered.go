@@ -14,12 +14,7 @@ const NumberedPayloadOverheadBytes = len(`[18446744073709551615,[],{}]`)
 // which is encoded in s. The returned Payload aliases the appended bytes.
 func AppendNumberedPayload(dst []byte, s wamp.Serializer, n uint64, inner Payload) ([]byte, Payload) {
 	at := len(dst)
-	if s == wamp.JSON {
-		dst = append(dst, '[') // openList would write a comma first
-	} else {
-		dst = openList(dst, s, 3)
-	}
-
+	dst = openOutermostList(dst, s, 3)
 	dst = appendPayload(appendUint(dst, s, n), s, inner)
 	if inner.N < 1 {
 		dst = closeList(openList(dst, s, 0), s)

@@ -96,9 +96,7 @@ func JoinPayload(dst []byte, s wamp.Serializer, args, kwargs []byte) ([]byte, Pa
 	}
 
 	if noArgs {
-		dst = append(dst, '[') // a temporary '[' stops openList from writing a JSON comma first; it is removed below
-		dst = closeList(openList(dst, s, 0), s)
-		dst = append(dst[:at], dst[at+1:]...)
+		dst = closeList(openOutermostList(dst, s, 0), s)
 	} else {
 		dst = append(dst, args...)
 	}
