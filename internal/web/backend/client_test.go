@@ -53,7 +53,7 @@ func newFixture(t *testing.T, concurrency int) *fixture {
 	f := &fixture{t: t, requests: make(chan *request, 100)}
 	f.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		var decoded requestBody
+		var decoded requestHead
 		json.Unmarshal(body, &decoded)
 		x := &request{r, body, decoded.Procedure, make(chan http.HandlerFunc, 1)}
 		f.requests <- x
@@ -188,6 +188,7 @@ func TestResponses(t *testing.T) {
 	}{
 		{respondWith(200, `{"args": [1], "kwargs": [], "error": null}`), "", "[1]", ""},
 		{respondWith(200, `{"error": "app.no", "kwargs": {"a":1}}`), "app.no", `[],{"a":1}`, ""},
+		{respondWith(200, "\ufeff\n{ \"\\u0061rgs\" :\n[1, 2] }\n"), "", "[1, 2]", ""},
 		{func(http.ResponseWriter, *http.Request) {
 			panic(http.ErrAbortHandler)
 		}, wamp.ErrCanceled, "", "the connection failed"},

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -20,15 +21,17 @@ import (
 	"kleeblatt/internal/web/traceparent"
 )
 
-// requestBody is the body of a POST.
-type requestBody struct {
-	Realm     string          `json:"realm"`
-	Procedure string          `json:"procedure"`
-	Args      json.RawMessage `json:"args"`
-	Kwargs    json.RawMessage `json:"kwargs"`
-	Caller    *caller         `json:"caller"`
-	Details   details         `json:"details,omitempty"`
-	Router    string          `json:"router,omitempty"` // marks the router's own calls
+// The body of a POST has the fields of requestHead, then args and kwargs, and then those of
+// requestTail.
+type requestHead struct {
+	Realm     string `json:"realm"`
+	Procedure string `json:"procedure"`
+}
+
+type requestTail struct {
+	Caller  *caller `json:"caller"`
+	Details details `json:"details,omitempty"`
+	Router  string  `json:"router,omitempty"` // marks the router's own calls
 }
 
 type caller struct {
@@ -59,7 +62,7 @@ func detailsOf(call *route.HTTPCall) (details, error) {
 	}
 
 	var d details
-	err = json.Unmarshal(standardJSON(fmt.Appendf(nil, "{%s}", entries), "{}"), &d)
+	err = json.Unmarshal(codec.ReplaceNaNWithNull(fmt.Appendf(nil, "{%s}", entries)), &d)
 	maps.DeleteFunc(d, func(key string, _ json.RawMessage) bool { return !strings.HasPrefix(key, "x_") })
 	return d, err
 }
@@ -74,7 +77,7 @@ func (d details) traceHeader() string {
 	return value
 }
 
-// encodeCall returns the body for a call. The encoder validates the arguments, so they cannot add
+// encodeCall returns the body for a call. SplitPayload validates the arguments, so they cannot add
 // keys to the body.
 func encodeCall(call *route.HTTPCall, d details) ([]byte, error) {
 	payload := call.Payload
@@ -91,31 +94,32 @@ func encodeCall(call *route.HTTPCall, d details) ([]byte, error) {
 		return nil, errors.New("they are not a list")
 	}
 
-	var body bytes.Buffer
-	encoder := json.NewEncoder(&body)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(requestBody{
-		Realm:     call.Realm,
-		Procedure: call.Procedure,
-		Args:      standardJSON(args, "[]"),
-		Kwargs:    standardJSON(kwargs, "{}"),
-		Caller:    (*caller)(call.Caller),
-		Details:   d,
-		Router:    routerMarks[call.Purpose],
-	})
-	return bytes.TrimSpace(body.Bytes()), err
+	if nilIfEmpty(args) == nil {
+		args = []byte("[]")
+	}
+	if nilIfEmpty(kwargs) == nil {
+		kwargs = []byte("{}")
+	}
+
+	// The arguments bypass encoding/json, which would take ten times as long to validate them
+	// again.
+	head, headErr := encodeFields(requestHead{call.Realm, call.Procedure})
+	tail, tailErr := encodeFields(requestTail{(*caller)(call.Caller), d, routerMarks[call.Purpose]})
+	parts := [][]byte{
+		[]byte("{"), head, []byte(`,"args":`), args, []byte(`,"kwargs":`), kwargs, []byte(","), tail, []byte("}"),
+	}
+	return bytes.Join(parts, nil), cmp.Or(headErr, tailErr)
 }
 
-// standardJSON returns a value without NaN and Infinity, or the given empty value if it has no
-// content.
-func standardJSON(value []byte, empty string) []byte {
-	switch {
-	case nilIfEmpty(value) == nil:
-		return []byte(empty)
-	case json.Valid(value):
-		return value
+// encodeFields returns a struct as a JSON object without its braces.
+func encodeFields(v any) ([]byte, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(v); err != nil {
+		return nil, err
 	}
-	return codec.ReplaceNaNWithNull(value)
+	return text.Bytes()[len("{") : text.Len()-len("}\n")], nil
 }
 
 // nilIfEmpty returns nil for null, [] and {}. PHP does not distinguish the last two.
@@ -145,13 +149,15 @@ const responseFormAdvice = `; send {"args": [RESULT]} or {"error": URI}`
 // other keys, so that the response of an unrelated route or a proxy does not pass for an empty
 // result.
 func decodeResponse(body []byte) (response route.HTTPResponse, err error) {
-	body, err = textfile.ToUTF8(body)
+	if !bytes.HasPrefix(body, []byte(`{"`)) { // such a body has no byte order mark, and needs no copy
+		body, err = textfile.ToUTF8(body)
+	}
 	if err != nil || !utf8.Valid(body) {
 		return response, errors.New("the response is not a JSON object in UTF-8" + responseFormAdvice)
 	}
 
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(body, &fields) != nil || fields == nil {
+	fields := splitObject(bytes.Trim(body, " \t\r\n"))
+	if fields == nil {
 		return response, errors.New("the response is not a JSON object" + responseFormAdvice)
 	}
 
@@ -177,4 +183,17 @@ func decodeResponse(body []byte) (response route.HTTPResponse, err error) {
 			errors.New("in the response, args is not a list, kwargs is not an object, or they are nested too deeply")
 	}
 	return response, nil
+}
+
+// splitObject returns the fields of a JSON object, which may alias text. It returns nil for any
+// other text.
+func splitObject(text []byte) map[string]json.RawMessage {
+	var fields map[string]json.RawMessage
+	if bytes.HasPrefix(text, []byte("{")) && codec.JSONValueLen(text) == len(text) {
+		fields = map[string]json.RawMessage{}
+		codec.EachDictEntry(wamp.JSON, text, func(key string, value []byte) { fields[key] = value })
+	} else if json.Unmarshal(text, &fields) != nil { // it is slower, but also reads what is too deep for the codec
+		return nil
+	}
+	return fields
 }

@@ -32,6 +32,8 @@ const (
 	maxConnectionAge = 30 * time.Second
 	// maxResponseHeaderBytes limits the headers of a response.
 	maxResponseHeaderBytes = 64 << 10
+	// connectionBufferBytes lets most requests and responses take one system call each.
+	connectionBufferBytes = 16 << 10
 )
 
 // sender makes the HTTP requests for one version of an entry. It is immutable.
@@ -72,6 +74,8 @@ func newSender(entry Entry) *sender {
 			IdleConnTimeout:        idleTimeout,
 			MaxResponseHeaderBytes: maxResponseHeaderBytes,
 			DisableCompression:     true,
+			WriteBufferSize:        connectionBufferBytes,
+			ReadBufferSize:         connectionBufferBytes,
 		},
 	}
 }
@@ -187,16 +191,18 @@ func (s *sender) post(ctx context.Context, body []byte, traceHeader string) ([]b
 	}
 
 	// The body of an error is read too, so that the connection can be reused.
-	body, err = io.ReadAll(io.LimitReader(response.Body, int64(s.MaxResponseBytes)+1))
+	limit := int64(s.MaxResponseBytes) + 1
+	received := bytes.NewBuffer(make([]byte, 0, min(response.ContentLength, limit)+bytes.MinRead))
+	_, err = received.ReadFrom(io.LimitReader(response.Body, limit))
 	switch {
 	case response.StatusCode != http.StatusOK:
 		return nil, statusError(response)
 	case err != nil:
 		return nil, fmt.Errorf("the response is incomplete: %w", err)
-	case len(body) > s.MaxResponseBytes:
+	case received.Len() > s.MaxResponseBytes:
 		return nil, fmt.Errorf("the response is too large: max_response is %d bytes", s.MaxResponseBytes)
 	}
-	return body, nil
+	return received.Bytes(), nil
 }
 
 func statusError(response *http.Response) error {
