@@ -14,6 +14,9 @@ var jsonEscapes = map[rune][]byte{
 	'\u2029': []byte(`\u2029`),
 }
 
+// The first bytes of the keys of jsonEscapes in UTF-8.
+const nextLineLead, separatorLead = 0xc2, 0xe2
+
 // Escaper replaces Unicode line breaks in a stream with their JSON escapes. They can occur only in
 // the strings of an event's data, so the data keeps its value. The zero value is ready for use.
 type Escaper struct {
@@ -27,11 +30,16 @@ func (e *Escaper) Write(w io.Writer, chunk []byte) error {
 		e.partialRune = nil
 	}
 
+	if bytes.IndexByte(chunk, nextLineLead) < 0 && bytes.IndexByte(chunk, separatorLead) < 0 {
+		_, err := w.Write(chunk)
+		return err
+	}
+
 	// the part that is still to be written
 	start := 0
 	end := len(chunk)
 	for i, c := range chunk {
-		if c != 0xc2 && c != 0xe2 { // the first bytes of the keys of jsonEscapes
+		if c != nextLineLead && c != separatorLead {
 			continue
 		}
 		if !utf8.FullRune(chunk[i:]) {

@@ -21,6 +21,13 @@ func (c *Conn) Read(p []byte) (int, error) { return c.in.read(p) }
 // TryRead is Read, but returns 0 and no error instead of blocking.
 func (c *Conn) TryRead(p []byte) (int, error) { return c.in.tryRead(p) }
 
+// IsReadable reports whether Read would return without blocking.
+func (c *Conn) IsReadable() bool {
+	c.in.mu.Lock()
+	defer c.in.mu.Unlock()
+	return c.in.isReadable()
+}
+
 // NotifyWhenReadable calls f once, as soon as there is data to read or either end is closed. f runs
 // in the goroutine that causes this, and must neither block nor use the connection.
 func (c *Conn) NotifyWhenReadable(f func()) { c.in.notifyWhenReadable(f) }

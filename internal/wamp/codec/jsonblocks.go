@@ -63,12 +63,25 @@ func scanBlocks(s *blockScan, text *byte, n int) int
 // validateJSONPayloadValue validates the Arguments or ArgumentsKw at b[i] as validateJSONValue
 // does, but first tries the AVX2 fast path on long input.
 func validateJSONPayloadValue(b []byte, i int) (int, string) {
-	if len(b)-i >= minBlockwiseBytes && cpuSupportsBlockScan && b[i]|0x20 == '{' && b[i+1] != b[i]+2 {
+	if suitsBlockScan(b, i) {
 		if n := compactJSONLen(b[i:]); n > 0 {
 			return i + n, ""
 		}
 	}
 	return validateJSONValue(b, i, 0)
+}
+
+func suitsBlockScan(b []byte, i int) bool {
+	return len(b)-i >= minBlockwiseBytes && cpuSupportsBlockScan && b[i]|0x20 == '{' && b[i+1] != b[i]+2
+}
+
+// SkipCompactJSON returns the length of the list or dict with which text starts, if the fast path
+// finds that it is valid and has no white space outside its strings. Otherwise it returns 0.
+func SkipCompactJSON(text []byte) int {
+	if !suitsBlockScan(text, 0) {
+		return 0
+	}
+	return compactJSONLen(text)
 }
 
 // compactJSONLen returns the length of the list or dict whose opening bracket is b[0]. It returns 0

@@ -201,6 +201,9 @@ func jsonUnescape(dst, raw []byte) (text []byte, unpaired int) {
 
 const hexDigits = "0123456789abcdef"
 
+// AppendJSONText appends text as a JSON string, with U+FFFD in place of invalid UTF-8.
+func AppendJSONText(dst []byte, text string) []byte { return appendJSONText(dst, text) }
+
 // appendJSONText appends text as a JSON string. Invalid UTF-8 becomes U+FFFD, so that the output is
 // always valid JSON.
 func appendJSONText[T ~string | ~[]byte](dst []byte, text T) []byte {

@@ -1,5 +1,7 @@
 package bridge
 
+import "kleeblatt/internal/wamp/codec"
+
 // jsonArrayScanner splits a JSON array that arrives in chunks into its elements, and removes the
 // white space outside strings. It assumes that the router has validated the JSON. The output never
 // contains a line break, regardless of the input.
@@ -9,12 +11,25 @@ type jsonArrayScanner struct {
 	afterBackslash bool
 }
 
+// isJSONDelimiter marks the bytes that a jsonArrayScanner removes, or that change its state.
+var isJSONDelimiter = [256]bool{
+	'\n': true, '\r': true, ' ': true, '\t': true, '\\': true, '"': true,
+	'[': true, ']': true, '{': true, '}': true, ',': true,
+}
+
 // appendElement appends src to dst up to the comma or bracket that ends the current element. It
 // returns the bytes after that delimiter, and whether it has found one. dst may be src[:0].
 func (s *jsonArrayScanner) appendElement(dst, src []byte) (out, rest []byte, ended bool) {
 	start := 0 // the index in src of the first byte that has yet to be copied
-	for i, c := range src {
-		switch {
+	i := 0
+	if !s.inString && s.nestingDepth == 0 {
+		i = codec.SkipCompactJSON(src)
+	}
+
+	for ; i < len(src); i++ {
+		switch c := src[i]; {
+		case !isJSONDelimiter[c] && !s.afterBackslash:
+			continue
 		case c == '\n' || c == '\r' || (!s.inString && (c == ' ' || c == '\t')):
 			dst = append(dst, src[start:i]...)
 			start = i + 1

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"kleeblatt/internal/client"
@@ -20,11 +21,14 @@ func FuzzEventEncoder(f *testing.F) {
 		"{\"x_a\": [1,\n2]}, [\r\n\"a , b\\\"]\"\t] ,\n{ } ",
 		`{"ppt_scheme":"x_y"},"\u0000AA=="`, `{},{}`, `{},null`, `{},null,{"a":1}`, `{},{},{"a":1}`, `{},[1],null`,
 		`{},[1],[]`,
+		// The codec's fast path skips long compact values.
+		`{},[` + strings.Repeat(`{"a":"], \\"},`, 30) + `1],{"k":[` + strings.Repeat(`1,`, 200) + "\n1]}",
 	} {
-		f.Add(rest, uint8(0))
-		f.Add(rest, uint8(200))
+		for _, size := range []uint16{0, 200, 300, 2000} {
+			f.Add(rest, size)
+		}
 	}
-	f.Fuzz(func(t *testing.T, rest string, size uint8) {
+	f.Fuzz(func(t *testing.T, rest string, size uint16) {
 		event := []byte("[36,1,7," + rest + "]")
 		var m codec.Message
 		if !json.Valid(event) || new(codec.Parser).Parse(wamp.JSON, bytes.Clone(event), &m) != nil {
@@ -45,10 +49,10 @@ func FuzzEventEncoder(f *testing.F) {
 		if m.Options.Has&codec.OptTopic != 0 {
 			topic = string(m.Options.Topic)
 		}
-		var name, want bytes.Buffer
-		encodeJSON(&name, topic)
+		var want bytes.Buffer
+		name := codec.AppendJSONText(nil, topic)
 		json.Compact(&want,
-			fmt.Appendf(nil, `{"id":7,"topic":%s,"args":%s,"kwargs":%s,"details":%s}`, &name, args, kwargs, m.Dict))
+			fmt.Appendf(nil, `{"id":7,"topic":%s,"args":%s,"kwargs":%s,"details":%s}`, name, args, kwargs, m.Dict))
 		e := eventEncoder{topicsBySubscriptionID: map[uint64]string{1: "t"}}
 		var got []byte
 		for chunk := range slices.Chunk(event, int(size)+1) {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/base/mempipe"
 	"kleeblatt/internal/wamp"
 )
 
@@ -127,8 +128,18 @@ func (c *Conn) ReadChunk(buf []byte) ([]byte, error) {
 // ReadMessage reads the rest of the current message into a newly allocated buffer.
 func (c *Conn) ReadMessage() ([]byte, error) { return c.ReadChunk(make([]byte, c.unreadMessageBytes)) }
 
-// HasBuffered reports whether a part of the next message has already arrived.
-func (c *Conn) HasBuffered() bool { return c.reader.Buffered() > c.unreadMessageBytes }
+// HasNextMessage reports whether a part of the next message has already arrived. The current
+// message must have been read.
+func (c *Conn) HasNextMessage() bool {
+	if c.reader.Buffered() == 0 {
+		if p, isPipe := c.conn.(*mempipe.Conn); !isPipe || !p.IsReadable() {
+			return false
+		}
+	}
+
+	header, err := c.reader.Peek(1)
+	return err == nil && header[0]&frameTypeMask == frameTypeMessage
+}
 
 // Write sends head and tail as one message. head must be short. A failure closes the connection.
 func (c *Conn) Write(head, tail []byte) error { return c.writeFrame(frameTypeMessage, head, tail) }
