@@ -1,6 +1,7 @@
 """The order of events across the subscriptions of a session."""
 
 import asyncio
+import contextvars
 import random
 
 import kleeblatt
@@ -56,3 +57,21 @@ async def test_busy_subscription_does_not_delay_others(url, uri):
         release.set()
 
     assert event.args[0] == "last"
+
+
+async def test_handler_sees_the_context_of_its_subscribe_call(url, uri):
+    tenant = contextvars.ContextVar("tenant")
+    seen = asyncio.Queue()
+
+    async def handle(_):
+        seen.put_nowait(tenant.get(None))
+
+    async with kleeblatt.connect(url) as session:
+        for name in "a", "b":
+            tenant.set(name)
+            await session.subscribe(f"{uri}.{name}", handle)
+        tenant.set("later")
+
+        for name in "b", "a":
+            await session.publish(f"{uri}.{name}", exclude_me=False)
+            assert await seen.get() == name

@@ -5,14 +5,18 @@ import contextlib
 import dataclasses
 import enum
 import sys
-from collections.abc import Mapping, Set
-from typing import Any, Protocol
+from collections.abc import Callable, Mapping, Set
+from typing import Any, Protocol, TypeAlias
 
 from ._models import dump_model
 from ._values import Message
 
-# A packer keeps its buffer, so it is replaced after a message above this size.
+Buffer: TypeAlias = bytes | bytearray | memoryview
+
+# A packer keeps its buffer, so it is dropped after a message above this size.
 MAX_RETAINED_BUFFER = 1 << 20
+# The `pack` methods of the packers that are not in use. All sessions share them, because each allocates 256 KiB.
+_idle_packers: list[Callable[[Message], bytes]] = []
 
 # In JSON, an integer beyond 64 bits has at least 20 characters, including its sign. Text with such a run is parsed.
 _DIGITS_TO_ZERO = bytes.maketrans(b"-123456789", b"0" * 10)
@@ -26,12 +30,15 @@ class Codec(Protocol):
     def encode(self, elements: Message) -> bytes:
         """Encodes a list. Raises TypeError or ValueError for a value that cannot be sent."""
 
-    def join(self, head: Message, body: bytes) -> bytes:
-        """Returns the encoding of `head` followed by the elements of the encoded list `body`. Neither is empty."""
+    def join(self, head: Message, body: bytes) -> tuple[bytes, memoryview]:
+        """Encodes `head` followed by the elements of the encoded list `body`. Neither is empty.
 
-    def decode(self, data: bytes) -> Message: ...
+        It returns two parts, so that a large body is not copied.
+        """
 
-    def decode_head(self, data: bytes) -> Message:
+    def decode(self, data: Buffer) -> Message: ...
+
+    def decode_head(self, data: Buffer) -> Message:
         """Returns the elements that precede the first one that cannot be decoded."""
 
 
@@ -107,23 +114,27 @@ class MessagePack:
 
         self._msgpack = msgpack
         self._unpack = msgpack.unpackb
-        self._pack = msgpack.Packer(default=convert).pack
 
     def encode(self, elements: Message) -> bytes:
         try:
-            data: bytes = self._pack(elements)
+            pack = _idle_packers.pop()
+        except IndexError:
+            pack = self._msgpack.Packer(default=convert).pack
+
+        try:
+            data = pack(elements)
         except (OverflowError, RecursionError, BufferError) as error:
             raise _invalid(error) from None
-        if len(data) > MAX_RETAINED_BUFFER:
-            self._pack = self._msgpack.Packer(default=convert).pack
+
+        if len(data) <= MAX_RETAINED_BUFFER:
+            _idle_packers.append(pack)
         return data
 
-    def join(self, head: Message, body: bytes) -> bytes:
+    def join(self, head: Message, body: bytes) -> tuple[bytes, memoryview]:
         # A message has fewer than 16 elements, so the first byte of each list holds its length.
-        data: bytes = self._pack(head)
-        return b"%c%b%b" % (body[0] + len(head), data[1:], body[1:])
+        return b"%c%b" % (body[0] + len(head), self.encode(head)[1:]), memoryview(body)[1:]
 
-    def decode(self, data: bytes) -> Message:
+    def decode(self, data: Buffer) -> Message:
         message: Message
         try:
             message = self._unpack(data, strict_map_key=False)
@@ -131,7 +142,7 @@ class MessagePack:
             message = self._unpack(data, strict_map_key=False, object_pairs_hook=_dict_with_any_keys)
         return message
 
-    def decode_head(self, data: bytes) -> Message:
+    def decode_head(self, data: Buffer) -> Message:
         unpacker = self._msgpack.Unpacker(max_buffer_size=len(data) + 1, strict_map_key=False)
         unpacker.feed(data)
         head = []
@@ -168,17 +179,18 @@ class Json:
             raise _invalid(error) from None
         return data
 
-    def join(self, head: Message, body: bytes) -> bytes:
-        return b"%b,%b" % (self.encode(head)[:-1], body[1:])
+    def join(self, head: Message, body: bytes) -> tuple[bytes, memoryview]:
+        return self.encode(head)[:-1] + b",", memoryview(body)[1:]
 
-    def decode(self, data: bytes) -> Message:
-        message: Message = self._decoder.decode(data.decode())
-        if b'"\\u0000' in data:
+    def decode(self, data: Buffer) -> Message:
+        text = str(data, "utf-8")
+        message: Message = self._decoder.decode(text)
+        if '"\\u0000' in text:
             _restore_binary(message)
         return message
 
-    def decode_head(self, data: bytes) -> Message:
-        text = data.decode(errors="replace")
+    def decode_head(self, data: Buffer) -> Message:
+        text = str(data, "utf-8", "replace")
         head = []
         with contextlib.suppress(ValueError, RecursionError):
             while text := text.lstrip()[1:].lstrip():  # skips the bracket or comma

@@ -97,8 +97,13 @@ class OnceStream:
         self._bytes += len(body) + OVERHEAD_BYTES
         self.latest = publication
 
-        send = functools.partial(self._send, publication)
-        self._requests.add(publication, is_ready, send, functools.partial(self._fail, publication), has_own_limit=True)
+        connection = self._requests.available(is_ready)
+        if connection is not None:
+            self._send(publication, connection)
+        else:
+            send = functools.partial(self._send, publication)
+            fail = functools.partial(self._fail, publication)
+            self._requests.add(publication, is_ready, send, fail, has_own_limit=True)
         publication_id = await publication.outcome
 
         is_busy = count >= BUSY_COUNT or self._bytes > BUSY_BYTES

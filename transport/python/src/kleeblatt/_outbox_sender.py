@@ -265,7 +265,7 @@ class Sender:
         procedure = self._owner.procedure
         try:
             if isinstance(connection.codec, MessagePack):
-                body = connection.codec.join([procedure], b"\x91" + record.payload)
+                body = b"".join(connection.codec.join([procedure], b"\x91" + record.payload))
             else:
                 body = connection.codec.encode([procedure, self.codec.decode(record.payload)])
         except (TypeError, ValueError) as error:

@@ -83,9 +83,7 @@ class Service:
             return
 
         responds_late = self._counts_handlers and connection.has_feature("dealer", "x_late_response")
-        task = OrdinaryInvocation(connection, handler, call, invocation_id, responds_late).task
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        task = OrdinaryInvocation(connection, handler, call, invocation_id, responds_late, self._running).task
         if self._runs is not None:
             self._runs.count_ordinary_call(task, call)
 

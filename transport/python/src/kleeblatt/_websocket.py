@@ -7,6 +7,7 @@ would hide the progress of a large message, which distinguishes a slow connectio
 import asyncio
 import logging
 import ssl
+import struct
 import threading
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -17,7 +18,7 @@ from websockets.protocol import State
 from websockets.typing import Subprotocol
 from websockets.uri import parse_uri
 
-from ._codec import Codec
+from ._codec import Buffer, Codec
 from ._network import Connector
 from ._tasks import resolve, wait_any
 
@@ -26,7 +27,17 @@ MAX_MESSAGE_BYTES = 1 << 30
 # Senders that can wait do so while the send buffer is above this size.
 HIGH_WATER_BYTES = 1 << 20
 # Messages are written together at the end of a loop iteration, or as soon as they reach this size.
-BATCH_BYTES = 64 << 10
+WRITE_BYTES = 64 << 10
+# A larger message is sent in fragments of this size. The library copies each twice, which is cheap within the CPU's
+# cache, and needs no fresh memory from the operating system.
+FRAGMENT_BYTES = 64 << 10
+
+# With this subprotocol, a WebSocket message is a batch of messages, each after its length. The library then handles
+# far fewer frames.
+BATCHED_PROTOCOL = "wamp.2.msgpack.x_batched"
+# The largest batch of several messages.
+BATCH_BYTES = 16 << 10
+_LENGTH = struct.Struct(">I")
 
 
 class _ReadBuffer(threading.local):
@@ -47,14 +58,15 @@ class WebSocket(asyncio.BufferedProtocol):
         url: str,
         codec: Codec,
         compression: bool,
-        on_message: Callable[[bytes], None],
+        on_message: Callable[[Buffer], None],
         on_close: Callable[[int, str], None],
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._uri = parse_uri(url)
+        names = [codec.subprotocol] if codec.is_text else [BATCHED_PROTOCOL, codec.subprotocol]
         self._protocol = ClientProtocol(
             self._uri,
-            subprotocols=[Subprotocol(codec.subprotocol)],
+            subprotocols=[Subprotocol(name) for name in names],
             max_size=MAX_MESSAGE_BYTES,
             # At the level DEBUG, the library logs each frame, including those with credentials.
             logger=logging.Logger("kleeblatt.websocket", logging.WARNING),
@@ -69,8 +81,12 @@ class WebSocket(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._opened: asyncio.Future[None] = self._loop.create_future()
         self._closed = False
-        self._fragments: list[bytes] = []
-        self._batch_bytes = 0
+        self._fragments: list[Buffer] = []
+        self._is_batched = False
+        self._batch = bytearray()
+        # Until the node's limit is known, each message has its own batch.
+        self._batch_limit: float = 0
+        self._unwritten_bytes = 0
         self._flush_scheduled = False
         # Set while the send buffer is above the high-water mark.
         self.drained: asyncio.Future[None] | None = None
@@ -133,7 +149,7 @@ class WebSocket(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         self.received_bytes += nbytes
         protocol = self._protocol
-        protocol.receive_data(_read_buffer.view[:nbytes].tobytes())
+        protocol.receive_data(_read_buffer.view[:nbytes])  # type: ignore[arg-type]  # it copies the data at once
         for event in protocol.events_received():
             if self._closed:
                 return
@@ -141,7 +157,7 @@ class WebSocket(asyncio.BufferedProtocol):
                 self._finish_handshake()
             elif event.opcode is Opcode.BINARY or event.opcode is Opcode.TEXT or event.opcode is Opcode.CONT:
                 if event.fin and not self._fragments:
-                    self._on_message(bytes(event.data))
+                    self._receive(event.data)
                 else:
                     self._add_fragment(event)
             else:
@@ -150,17 +166,35 @@ class WebSocket(asyncio.BufferedProtocol):
             self._check_failure()
 
     def _add_fragment(self, frame: Frame) -> None:
-        self._fragments.append(bytes(frame.data))
+        self._fragments.append(frame.data)
         if frame.fin:
             message = b"".join(self._fragments)
             self._fragments.clear()
-            self._on_message(message)
+            self._receive(message)
+
+    def _receive(self, data: Buffer) -> None:
+        # A heartbeat is empty, and has no length.
+        if not self._is_batched or not data:
+            self._on_message(data)
+            return
+
+        batch = memoryview(data)
+        size = len(batch)
+        end = 0
+        while end < size and not self._closed:
+            start = end + _LENGTH.size
+            end = start + _LENGTH.unpack_from(batch, end)[0] if start <= size else start
+            if end > size:
+                self._fail(0, "invalid batch: its last message is incomplete")
+            else:
+                self._on_message(batch[start:end])
 
     def _finish_handshake(self) -> None:
         if self._protocol.handshake_exc is not None:
             return
         if self._protocol.subprotocol is None:
             self._fail(0, "the server did not accept a WAMP subprotocol: check the URL")
+        self._is_batched = self._protocol.subprotocol == BATCHED_PROTOCOL
         resolve(self._opened)
 
     def _check_failure(self) -> None:
@@ -173,21 +207,66 @@ class WebSocket(asyncio.BufferedProtocol):
         elif protocol.parser_exc is not None:
             self._fail(0, f"invalid WebSocket frame: {protocol.parser_exc}")
 
-    def send(self, data: bytes, flush: bool) -> None:
-        """Queues a message, or with `flush` writes it at once. It is discarded if the connection is closing."""
+    def set_limit(self, limit: float) -> float:
+        """Takes the node's limit for a WebSocket message, and returns the size of the largest message that fits."""
+        self._batch_limit = min(limit, BATCH_BYTES)
+        return limit - _LENGTH.size if self._is_batched else limit
+
+    def send(self, data: bytes, rest: Buffer, flush: bool) -> None:
+        """Queues the message that consists of `data` and `rest`, or with `flush` writes it at once.
+
+        It is discarded if the connection is closing.
+        """
         if self._closed or self._protocol.state is not State.OPEN:
             return
-        self._send_frame(data)
-        self._batch_bytes += len(data)
-        if flush or self._batch_bytes > BATCH_BYTES:
+
+        size = len(data) + len(rest)
+        prefix = _LENGTH.pack(size) if self._is_batched else b""
+        if size > FRAGMENT_BYTES:
+            self._send_fragments(prefix, data, rest)
+            return
+
+        if not self._is_batched:
+            self._send_frame(data + rest)
+        else:
+            if len(self._batch) + _LENGTH.size + size > self._batch_limit:
+                self.end_batch()
+            self._batch += prefix + data
+            self._batch += rest
+
+        self._unwritten_bytes += size
+        if flush or self._unwritten_bytes > WRITE_BYTES:
             self.flush()
         elif not self._flush_scheduled:
             self._flush_scheduled = True
             self._loop.call_soon(self.flush)
 
+    def _send_fragments(self, *parts: Buffer) -> None:
+        first, *middle, last = (
+            memoryview(part)[start : start + FRAGMENT_BYTES]
+            for part in parts
+            for start in range(0, len(part), FRAGMENT_BYTES)
+        )
+
+        self.end_batch()
+        self._send_frame(first, fin=False)
+        for fragment in middle:
+            self._protocol.send_continuation(fragment, fin=False)
+            if len(fragment) == FRAGMENT_BYTES:
+                self.flush()
+        self._protocol.send_continuation(last, fin=True)
+        self.flush()
+
+    def end_batch(self) -> None:
+        """Makes the next message begin a new batch."""
+        if self._batch and self._protocol.state is State.OPEN:
+            self._send_frame(self._batch)
+        self._batch.clear()
+
     def flush(self) -> None:
         self._flush_scheduled = False
-        self._batch_bytes = 0
+        self._unwritten_bytes = 0
+        self.end_batch()
         data = b"".join(self._protocol.data_to_send())
         if data and self._transport is not None and not self._transport.is_closing():
             self._transport.write(data)
@@ -206,6 +285,7 @@ class WebSocket(asyncio.BufferedProtocol):
         if self._closed:
             return
         self._closed = True
+        self.end_batch()
         if self._protocol.state is State.OPEN:
             self._protocol.send_close(1000)
         self.flush()
