@@ -55,7 +55,7 @@ class World {
     /** @type {any} */
     const session = {
       status: {state: "connected"},
-      [Symbol.for("kleeblatt.host")]: {watchers: new Set(), timing: {maxBackoff: Infinity}, library: {WampError}},
+      [Symbol.for("kleeblatt.host")]: {watchers: new Set(), obstacles: {watchers: new Set(), find() {}}, timing: {maxBackoff: Infinity}, library: {WampError}},
       subscribe: async (/** @type {string} */ _, /** @type {unknown} */ handler, /** @type {any} */ {ongap}) => {
         this.#listener = {handler, ongap};
         return {ended: new Promise(() => {})};
