@@ -1,58 +1,26 @@
-// Package dealer implements the data structures for remote procedure calls. An [Index] finds the
-// registration that matches a procedure and selects a callee. The [Calls] and [Invocations] tables
-// track calls in flight on the caller's and the callee's side.
+// Package dealer routes remote procedure calls. Each worker has one [Dealer], which handles CALL,
+// CANCEL, YIELD, ERROR, REGISTER and UNREGISTER, and the frames of calls from other workers.
 //
-// This package is not a public API, so its names can change in any release.
+// A Dealer owns the registrations of the worker's sessions, and the calls and invocations in flight
+// (package inflight). It reads the cluster's registrations from a realm's snapshot. It may call
+// internal/session and the packages below it, and the worker only through [Host]. It does not know
+// the broker. It is a pure state machine, and not a public API.
 //
-//	CALL procedure                                          one per realm, immutable
-//	     │                                                      ┌─────────┐
-//	     ├───────────────── Match ─────────────────────────────▶│  Index  │
-//	     │◀──────────────── *Registration, Pick: *Callee ───────┴─────────┘
-//	     ▼
-//	Calls   ── Open, Bind ──▶ Call{ID, Node, Callee} ─ ─ frame ─ ─ ▶  Invocations ── Open ──▶ Invocation{ID, Origin}
-//	(caller's worker)             │        ▲                          (callee's worker)             │
-//	                              │        └─ ─ ─ ─ ─ response ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─┘
-//	                              └─ ─ ─ ─ ─ ─ ─ cancel (Node, Worker, Call) ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ▶
+//	 caller's worker (call.go)                         callee's worker (call_invoke.go)
+//	CALL ──▶ OnCall ── routeCall ──── Invoke frame ──▶ invokeLocalCallee ──▶ INVOCATION
+//	RESULT ◀── onReplyFrame ◀───────── Reply frame ─── OnYield ◀──────────── YIELD
 //
-// # Ownership
+// A call within one worker takes the same path, without encoding its frames. Progressive calls
+// (call_progressive.go), rerouted calls (call_reroute.go) and opaque payloads do too. A procedure
+// that a URL serves takes precedence over registrations (call_http.go). The pages of an embedding
+// program prefer its callees (call_local.go).
 //
-// A [Call] belongs to the worker of the caller's session, and an [Invocation] to the worker of the
-// callee's session. The two tables share no state. The frames between them carry Call.ID, which is
-// never reused, so a late frame matches no record.
-//
-// A record ends through Close or Cancel, or when something that it depends on is lost: the local
-// session (DropSession), the remote node (DropNode), or the remote session, which its node reports
-// in a frame. The code that ends a record also sends its final frame.
-//
-//	Open ─▶ Active ──── RESULT or ERROR ────────────────────▶ Close
-//	          │ └────── Cancel skip, killnowait; Due; Drop… ─▶ the caller gets an error at once
-//	          └── Cancel kill ─▶ Killing ── response ────────▶ Close
-//
-// # Lookup
-//
-// IDs are sequential, so most records are found without hashing, in a direct-mapped table of a few
-// thousand slots (direct.go). If a slot is taken, because many calls are in flight or a client
-// chose colliding IDs, the record goes into a hash table (table.go). Calls within one node are not
-// added to the per-node lists.
-//
-// # Attached buffers
-//
-// The router can attach a buffer to each record with the Note methods. On the caller's side the
-// buffer holds the header of a progressive call and the chunks that wait for a callee to accept the
-// call. On the callee's side it holds the whole call while the call may still be rerouted to
-// another callee. A buffer is freed with its record, and the buffers of a table share one size
-// limit.
-//
-// # Determinism
-//
-// The package uses no clocks, goroutines, locks or randomness, and no result depends on map
-// iteration order. Its only atomic variable is a registration's round-robin counter, which the
-// workers of a node share. From kleeblatt it imports only internal/wamp, internal/wamp/pattern and
-// internal/base/pagedarray.
+// The router itself can be the callee, of a meta procedure (call_router.go), or the caller, of an
+// authenticator or authorizer (call_callout.go). The dealer holds those calls like any other.
 //
 // # Cases that callees see
 //
-// The router builds the following rules on this package, and the simulator checks them. A new case
+// The simulator checks the following rules. A new case
 // must fit the description in docs/build/calls.md, or extend it.
 //
 // A registration's concurrency counts a handler until it has ended, except in these cases:

@@ -174,7 +174,7 @@
 //   - Without x_once, a publisher's events keep their order across its reconnect only if its node
 //     shuts down gracefully and the subscriber stays connected.
 //   - A testament can arrive twice, with the same publication id, if its copies are over 5 minutes
-//     apart or a worker has to recognize too many (internal/worker/testament_copies.go). The
+//     apart or a worker has to recognize too many (broker/testament_copies.go). The
 //     same holds if the subscriber reconnects between the copies, and one is from the session's own
 //     node, or it has had over 2,048 testaments.
 //   - Retained events, and the events of subscriptions that are not kept, may overtake replayed

@@ -8,16 +8,11 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-// ConfirmationSerial is a sequence number that identifies a call of Store.RequestConfirmations, or
-// a sync request. The caller passes it to Store.SourcesConfirmed, Store.SyncConfirmed or
-// Store.Unsynced to check whether all responses have arrived.
-type ConfirmationSerial uint64
-
 // confirmationState tracks the requested round trips to all sources. Callers that wait at the same
 // time share one round trip.
 type confirmationState struct {
-	latestRequestedSerial ConfirmationSerial // the latest serial that RequestConfirmations has returned
-	oldestUsableTicket    ConfirmationSerial // see outdateConfirmations
+	latestRequestedSerial wire.ConfirmationSerial // the latest serial that RequestConfirmations has returned
+	oldestUsableTicket    wire.ConfirmationSerial // see outdateConfirmations
 	retryDeadline         int64
 	skippedNodes          topics.NodeSet // see Store.SetSkippedNodes
 }
@@ -25,9 +20,9 @@ type confirmationState struct {
 // RequestConfirmations requests a confirmation from every source (a publishing worker) that the
 // source buffers and forwards events for this worker's current subscriptions. Refused requests are
 // repeated until the deadline.
-func (s *Store) RequestConfirmations(now, deadline int64) ConfirmationSerial {
+func (s *Store) RequestConfirmations(now, deadline int64) wire.ConfirmationSerial {
 	s.now = now
-	t := ConfirmationSerial(s.lastRequestSerial)
+	t := wire.ConfirmationSerial(s.lastRequestSerial)
 	if t != s.confirmations.latestRequestedSerial || now >= s.confirmations.retryDeadline {
 		s.confirmations.latestRequestedSerial = t
 		for f := range s.allFeeds {
@@ -95,13 +90,13 @@ func (s *Store) onOverlappingConfirmation(f *sourceFeed, serial uint64, p *fetch
 // outdateConfirmations makes IsLive require a new confirmation, because a feed may be far behind
 // its source.
 func (s *Store) outdateConfirmations() {
-	s.confirmations.oldestUsableTicket = ConfirmationSerial(s.lastRequestSerial)
+	s.confirmations.oldestUsableTicket = wire.ConfirmationSerial(s.lastRequestSerial)
 }
 
 // IsLive reports whether the reader gets the events of all running sources as they arrive, and all
 // of them have confirmed t. A subscription that the worker has kept since t can then start without
 // another confirmation.
-func (r *SessionReader) IsLive(t ConfirmationSerial) bool {
+func (r *SessionReader) IsLive(t wire.ConfirmationSerial) bool {
 	r.applyPendingUpdates()
 	t = max(t, r.oldestUsableTicket, r.store.confirmations.oldestUsableTicket)
 
@@ -126,24 +121,24 @@ func (r *SessionReader) Interruptions() uint32 {
 	return r.interruptions
 }
 
-func (f *sourceFeed) hasConfirmed(t ConfirmationSerial) bool {
+func (f *sourceFeed) hasConfirmed(t wire.ConfirmationSerial) bool {
 	return f.confirmedFetchSerial > uint64(t)
 }
 
 // FirstUnconfirmedSerial returns the serial of the first RequestConfirmations call that a source
 // has not confirmed. It returns the maximum value for an unknown source, such as a node of release
 // 0.2, which sends no confirmations.
-func (s *Store) FirstUnconfirmedSerial(source wire.Source) ConfirmationSerial {
+func (s *Store) FirstUnconfirmedSerial(source wire.Source) wire.ConfirmationSerial {
 	f := s.feedOf(source)
 	if f == nil {
 		return math.MaxUint64
 	}
-	return ConfirmationSerial(f.confirmedFetchSerial)
+	return wire.ConfirmationSerial(f.confirmedFetchSerial)
 }
 
 // SourcesConfirmed reports whether every reachable source has sent a confirmation since
 // RequestConfirmations returned t.
-func (s *Store) SourcesConfirmed(t ConfirmationSerial) bool {
+func (s *Store) SourcesConfirmed(t wire.ConfirmationSerial) bool {
 	for f := range s.allFeeds {
 		if f.node.Up && !f.sourceHasShutDown && !f.hasConfirmed(t) {
 			return false
@@ -159,7 +154,7 @@ func (s *Store) IsNodeDown(slot uint8) bool {
 }
 
 // LocalSourcesConfirmed is like SourcesConfirmed for the workers of this node.
-func (s *Store) LocalSourcesConfirmed(t ConfirmationSerial) bool {
+func (s *Store) LocalSourcesConfirmed(t wire.ConfirmationSerial) bool {
 	return len(s.nodeList) == 0 || !slices.ContainsFunc(s.nodeList[0].feedsByWorker, func(f *sourceFeed) bool {
 		return !f.sourceHasShutDown && !f.hasConfirmed(t)
 	})

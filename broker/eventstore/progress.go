@@ -30,7 +30,7 @@ func (s *Store) ProgressOf(
 	r *SessionReader,
 	id uint64,
 	source wire.Source,
-	ticket ConfirmationSerial,
+	ticket wire.ConfirmationSerial,
 ) DeliveryProgress {
 	f := s.feedOf(source)
 	if f == nil {
@@ -83,7 +83,7 @@ func (s *Store) IsLost(source wire.Source) bool {
 
 // IsReplayBehind reports whether the subscription with this id has yet to catch up with a source
 // that has confirmed ticket, or with the replica of one that has ended.
-func (r *SessionReader) IsReplayBehind(id uint64, ticket ConfirmationSerial) bool {
+func (r *SessionReader) IsReplayBehind(id uint64, ticket wire.ConfirmationSerial) bool {
 	r.applyPendingUpdates()
 	for source, c := range r.cursors {
 		if c.isReplaying(r.store.now) && c.sourceFeed.hasEnded() && !c.sourceFullyRead && !c.outageReported {

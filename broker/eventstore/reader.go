@@ -35,7 +35,7 @@ type SessionReader struct {
 
 	// oldestUsableTicket excludes the confirmations after which a feed may still be behind the
 	// events that the client has.
-	oldestUsableTicket ConfirmationSerial
+	oldestUsableTicket wire.ConfirmationSerial
 	// firstSessionAt is when the reader was created, if this is the client's first session, and
 	// otherwise 0.
 	firstSessionAt int64
@@ -292,7 +292,7 @@ func (r *SessionReader) appendSubscription(id, key uint64) {
 // early one. ticket is the serial from a Store.RequestConfirmations call that was made after the
 // subscription entered the routing tables. If a source has not confirmed that call yet, the reader
 // fetches the source's events from the last known publication number.
-func (r *SessionReader) AddSubscription(now int64, id, key uint64, ticket ConfirmationSerial) {
+func (r *SessionReader) AddSubscription(now int64, id, key uint64, ticket wire.ConfirmationSerial) {
 	s := r.store
 	s.now = now
 	switch {

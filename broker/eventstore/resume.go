@@ -1,6 +1,10 @@
 package eventstore
 
-import "slices"
+import (
+	"slices"
+
+	"kleeblatt/internal/route/wire"
+)
 
 // ResumingSubscription is a kept subscription of a resuming session.
 type ResumingSubscription struct {
@@ -83,7 +87,7 @@ func (s *Store) Resume(now int64, call *Resume) (r *SessionReader, fresh []Resum
 	p := call.Position
 	// The client's previous node may be ahead of this one.
 	if p != nil || len(call.SeenEvents)+len(call.EarlierSessions) > 0 {
-		r.oldestUsableTicket = ConfirmationSerial(s.lastRequestSerial)
+		r.oldestUsableTicket = wire.ConfirmationSerial(s.lastRequestSerial)
 	} else {
 		r.firstSessionAt = now
 	}

@@ -23,10 +23,10 @@ type syncState struct {
 
 // RequestSync requests a confirmation from every worker of the other nodes that this worker's
 // publications so far have arrived.
-func (s *Store) RequestSync(now int64) ConfirmationSerial {
+func (s *Store) RequestSync(now int64) wire.ConfirmationSerial {
 	s.now = now
 	if s.lastPublication().number == s.syncs.lastPublicationBeforeAll {
-		return ConfirmationSerial(s.syncs.lastSerialToAll)
+		return wire.ConfirmationSerial(s.syncs.lastSerialToAll)
 	}
 
 	s.syncs.isDueToAll = true
@@ -36,7 +36,7 @@ func (s *Store) RequestSync(now int64) ConfirmationSerial {
 
 // RequestSyncFrom requests a confirmation from every worker of the given nodes that it has applied
 // this worker's publications and table changes so far.
-func (s *Store) RequestSyncFrom(now int64, nodes topics.NodeSet) ConfirmationSerial {
+func (s *Store) RequestSyncFrom(now int64, nodes topics.NodeSet) wire.ConfirmationSerial {
 	s.now = now
 	s.syncs.dueNodes.Or(nodes)
 	s.requestTickAt(now)
@@ -44,17 +44,17 @@ func (s *Store) RequestSyncFrom(now int64, nodes topics.NodeSet) ConfirmationSer
 }
 
 // RequestLocalSync is like RequestSyncFrom for the workers of this node.
-func (s *Store) RequestLocalSync(now int64) ConfirmationSerial {
+func (s *Store) RequestLocalSync(now int64) wire.ConfirmationSerial {
 	s.syncs.isDueLocally = true
 	return s.RequestSyncFrom(now, topics.NodeSet{})
 }
 
 // LocalSyncConfirmed reports whether the workers of this node have confirmed the sync request t.
-func (s *Store) LocalSyncConfirmed(t ConfirmationSerial) bool {
+func (s *Store) LocalSyncConfirmed(t wire.ConfirmationSerial) bool {
 	return len(s.nodeList) == 0 || s.nodeList[0].hasConfirmedSync(t)
 }
 
-func (n *sourceNode) hasConfirmedSync(t ConfirmationSerial) bool {
+func (n *sourceNode) hasConfirmedSync(t wire.ConfirmationSerial) bool {
 	for _, f := range n.feedsByWorker {
 		if f.confirmedSyncSerial < uint64(t) {
 			return false
@@ -64,7 +64,9 @@ func (n *sourceNode) hasConfirmedSync(t ConfirmationSerial) bool {
 }
 
 // NextSync returns the serial of the next sync request.
-func (s *Store) NextSync() ConfirmationSerial { return ConfirmationSerial(s.syncs.lastSerial + 1) }
+func (s *Store) NextSync() wire.ConfirmationSerial {
+	return wire.ConfirmationSerial(s.syncs.lastSerial + 1)
+}
 
 func (s *Store) sendPendingSyncRequest() {
 	p := &s.syncs
@@ -109,7 +111,7 @@ func (n *sourceNode) canConfirmSync() bool { return n.Slot != 0 && !n.Ended }
 
 // SyncConfirmed reports whether every reachable node has sent a confirmation since RequestSync
 // returned t.
-func (s *Store) SyncConfirmed(t ConfirmationSerial) bool {
+func (s *Store) SyncConfirmed(t wire.ConfirmationSerial) bool {
 	for f := range s.allFeeds {
 		if f.confirmedSyncSerial < uint64(t) && s.awaitsSync(f.node) {
 			return false
@@ -120,7 +122,7 @@ func (s *Store) SyncConfirmed(t ConfirmationSerial) bool {
 
 // Unsynced returns those of the given nodes that are reachable, and have confirmed neither the sync
 // request t nor a later one.
-func (s *Store) Unsynced(t ConfirmationSerial, nodes topics.NodeSet) (unsynced topics.NodeSet) {
+func (s *Store) Unsynced(t wire.ConfirmationSerial, nodes topics.NodeSet) (unsynced topics.NodeSet) {
 	for _, o := range s.nodeList {
 		if nodes.Has(o.Slot) && o.Up && o.canConfirmSync() && !o.hasConfirmedSync(t) {
 			unsynced.Add(o.Slot)

@@ -3,6 +3,8 @@ package eventstore
 import (
 	"slices"
 	"testing"
+
+	"kleeblatt/internal/route/wire"
 )
 
 // testPair is two nodes between which the test passes the messages. b is the replica of a.
@@ -162,7 +164,7 @@ func TestWindowsDoNotFillASlowLink(t *testing.T) {
 func TestLateConfirmationDoesNotUndoAReset(t *testing.T) {
 	for resets := range uint64(2) {
 		p := newTestPair(t)
-		var ticket ConfirmationSerial
+		var ticket wire.ConfirmationSerial
 		for range 2 {
 			ticket = p.b.store.RequestConfirmations(p.b.now, p.b.now+second)
 			p.b.run(overlapDelay)

@@ -75,7 +75,7 @@ func parseRecords(records []wire.HistoryRecord) []parsedRecord {
 type Subscriber interface {
 	// ConfirmationSerial returns the serial of the eventstore.Store.RequestConfirmations call that
 	// requested the sources' confirmation of the subscription.
-	ConfirmationSerial() eventstore.ConfirmationSerial
+	ConfirmationSerial() wire.ConfirmationSerial
 	ProgressOf(wire.Source) eventstore.DeliveryProgress
 	// HasSeen reports whether a replay will skip a publication, because an earlier session of the
 	// client has received it.

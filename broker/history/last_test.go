@@ -12,14 +12,14 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-const callTicket eventstore.ConfirmationSerial = 7
+const callTicket wire.ConfirmationSerial = 7
 
 // caughtUp is a subscriber that will get no further event of any source.
 type caughtUp struct{}
 
-func (caughtUp) ConfirmationSerial() eventstore.ConfirmationSerial { return callTicket }
-func (caughtUp) HasPassed(wire.PublicationKey) bool                { return false }
-func (caughtUp) HasSeen(uint64) bool                               { return false }
+func (caughtUp) ConfirmationSerial() wire.ConfirmationSerial { return callTicket }
+func (caughtUp) HasPassed(wire.PublicationKey) bool          { return false }
+func (caughtUp) HasSeen(uint64) bool                         { return false }
 
 func (caughtUp) ProgressOf(wire.Source) eventstore.DeliveryProgress {
 	return eventstore.DeliveryProgress{ProcessedUpTo: 1000, WillDeliverLaterEvents: true}

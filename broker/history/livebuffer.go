@@ -3,7 +3,6 @@ package history
 import (
 	"slices"
 
-	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
@@ -49,7 +48,7 @@ type liveArrival struct {
 	publishAttempt
 	// firstUnconfirmedSerial is the serial of the first eventstore.Store.RequestConfirmations call
 	// that the record's source had not confirmed.
-	firstUnconfirmedSerial eventstore.ConfirmationSerial
+	firstUnconfirmedSerial wire.ConfirmationSerial
 }
 
 // NextIndex returns the index that the next publication will have, counting dropped ones. Pass it
@@ -61,7 +60,7 @@ func (b *LiveEventBuffer) NextIndex() int { return b.droppedCount + len(b.record
 func (b *LiveEventBuffer) Add(
 	at int64,
 	f *wire.Frame,
-	pending eventstore.ConfirmationSerial,
+	pending wire.ConfirmationSerial,
 	limits route.TopicLimits,
 ) {
 	if b.arrivedUpTo == nil {
@@ -93,7 +92,7 @@ func (b *LiveEventBuffer) Add(
 // source confirmed ticket.
 func (b *LiveEventBuffer) IsStoredUpTo(
 	startIndex int,
-	ticket eventstore.ConfirmationSerial,
+	ticket wire.ConfirmationSerial,
 	stored []wire.HistoryRecord,
 ) bool {
 	if b.droppedCount > startIndex {

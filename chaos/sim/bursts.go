@@ -7,9 +7,9 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	core "kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -108,7 +108,7 @@ func burstHooks(w *World) featureHooks {
 			}
 
 			configureWorker := c.Worker
-			c.Worker = func(config *worker.WorkerConfig) {
+			c.Worker = func(config *core.Config) {
 				configureWorker(config)
 				config.Limits.Waiting = maxPendingRequests
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route/procedures"
+	core "kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -140,10 +141,12 @@ func TestClientAndNodeStateAreCompared(t *testing.T) {
 		}
 	}
 
-	if got := excessPendingCalls(worker.Stats{CallsPending: 2, InvocationsPending: 3}, 2, 3); len(got) != 0 {
+	if got := excessPendingCalls(worker.Stats{Counters: core.Counters{CallsPending: 2, InvocationsPending: 3}}, 2,
+		3); len(got) != 0 {
 		t.Errorf("a node with as many calls and invocations as its clients is reported as %q, want no violation", got)
 	}
-	if got := excessPendingCalls(worker.Stats{CallsPending: 3, InvocationsPending: 4}, 2, 3); len(got) != 2 {
+	if got := excessPendingCalls(worker.Stats{Counters: core.Counters{CallsPending: 3, InvocationsPending: 4}}, 2,
+		3); len(got) != 2 {
 		t.Errorf("a node with an extra call and an extra invocation is reported as %q, want two violations", got)
 	}
 }

@@ -199,9 +199,8 @@
 //
 // # Testing the simulator
 //
-// The mutants are stored as data (mutants.go). [Plant] runs the simulator with one mutant at a time
-// and checks that a run detects it. The tests check the ledger itself against a toy router with
-// selectable flaws.
+// Package mutants runs the simulator with one mutant at a time, and checks that a run detects it.
+// The tests check the ledger itself against a toy router with selectable flaws.
 //
 // Each World belongs to one goroutine, and several may run at a time. The package may import every
 // package but the commands. Only cmd/kleeblatt-chaos imports it, so it is not linked into the

@@ -1,14 +1,14 @@
 package sim
 
 import (
+	core "kleeblatt/internal/session"
 	"kleeblatt/internal/session/hook"
-	"kleeblatt/internal/worker"
 )
 
 // configureWorker applies the run's parameters to a worker's configuration. Half of the nodes also
 // get a hook, like one that a program or plugin would install, because the guarantees must also
 // hold with hooks.
-func (w *World) configureWorker(c *worker.WorkerConfig) {
+func (w *World) configureWorker(c *core.Config) {
 	c.OutboxBytes = w.params.outboxBytes
 	c.PageBytes = w.params.eventStorePageBytes
 	c.StepLimit = w.params.limits.workerStep
@@ -19,7 +19,7 @@ func (w *World) configureWorker(c *worker.WorkerConfig) {
 	c.Limits.InlineConversionBytes = largePaddingBytes / 2
 
 	if c.Node[len(c.Node)-1]%2 == 1 {
-		c.Hooks = []*worker.InstalledHook{{Name: "copier", Hook: new(payloadCopyHook), Counts: new(worker.HookCounts)}}
+		c.Hooks = []*hook.Installed{{Name: "copier", Hook: new(payloadCopyHook), Counts: new(hook.Counts)}}
 	}
 }
 

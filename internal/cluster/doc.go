@@ -55,7 +55,7 @@
 // never learns which, so the sender matches each such event of a realm like Crossbar against the
 // peer's subscriptions. Once the peer is reachable, the sender reports their ids, at most once a
 // second and until the peer responds. The peer's workers then close the subscribers
-// (internal/worker/subscribe_lost.go). No report crosses a partition, so both sides keep
+// (broker/subscribe_lost.go). No report crosses a partition, so both sides keep
 // serving. A report names the incarnation that the events were for, and a restarted node ignores
 // it.
 //

@@ -3,12 +3,12 @@ package cluster
 import (
 	"time"
 
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/session"
 )
 
 const (
 	// maxOverdueAllowance covers a pause up to the limit of a wait.
-	maxOverdueAllowance = worker.NearWaitLimit - worker.PromptResponseTime
+	maxOverdueAllowance = session.NearWaitLimit - session.PromptResponseTime
 	// A peer that is not overdue earns back this fraction of the passing time.
 	allowanceRefillDivisor = 10
 	// chronicOverdueTime is how long a peer must stay without a full allowance, from the first time
@@ -18,7 +18,7 @@ const (
 
 // overdueAccount limits how long responses wait for one near peer. The peer spends its allowance
 // while it is overdue, and is skipped while it is overdue without any. So a rare pause is awaited,
-// but a peer that is often slow costs little more than worker.PromptResponseTime per pause.
+// but a peer that is often slow costs little more than session.PromptResponseTime per pause.
 type overdueAccount struct {
 	isOverdue    bool
 	allowance    int64

@@ -4,6 +4,7 @@ import (
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 )
 
@@ -26,7 +27,7 @@ func (n *nearPeers) requestConfirmation(op *route.Op) {
 		worker:    int(op.Worker),
 		serial:    op.Session,
 		version:   n.replication.gossip.Self().Version,
-		overdueAt: now + worker.PromptResponseTime,
+		overdueAt: now + session.PromptResponseTime,
 	})
 }
 

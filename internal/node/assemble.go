@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/ops/metaapi"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 	"kleeblatt/transport/link"
@@ -37,13 +38,13 @@ type Environment struct {
 
 // Overrides modify the configurations that a node derives for its components. Each is optional.
 type Overrides struct {
-	Worker func(*worker.WorkerConfig)
+	Worker func(*session.Config)
 	Tables func(*tables.Config)
 	Gossip func(*gossip.Config)
 	Link   func(*link.Config)
 	// Step returns the function that replaces a worker's Step method. Client messages and frames on
 	// the fast path (executor.feedWithoutCopy) bypass the replacement.
-	Step func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect
+	Step func(index int, w *worker.Worker) func(*worker.Input, []session.Effect) []session.Effect
 	// Unless they are 0, these replace entriesPerIteration, and set StepLimit and HistoryBatchBytes
 	// of cluster.Config.
 	MailboxStepLimit, ClusterStepLimit, HistoryBatchBytes int

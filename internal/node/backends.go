@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/web/backend"
 	"kleeblatt/internal/worker"
 )
@@ -75,9 +76,9 @@ func backendEntryOf(cfg *config.Config, x *config.HTTPProcedure) backend.Entry {
 }
 
 // execEffect executes an FxStartHTTPCall or FxCancelHTTPCall of the executor's worker.
-func (b *httpBackends) execEffect(h *executor, e *worker.Effect) {
+func (b *httpBackends) execEffect(h *executor, e *session.Effect) {
 	call := h.worker.HTTPCallOf(e)
-	if e.Kind == worker.FxCancelHTTPCall {
+	if e.Kind == session.FxCancelHTTPCall {
 		b.client.Cancel(call)
 		return
 	}

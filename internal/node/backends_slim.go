@@ -8,7 +8,7 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/session"
 )
 
 // httpBackends is empty in a slim build, which rejects configurations with http_procedures.
@@ -17,7 +17,7 @@ type httpBackends struct{}
 func (*httpBackends) configure(*config.Config, int, *slog.Logger, []route.RealmConfig, []route.RealmTemplate) {
 }
 
-func (*httpBackends) execEffect(*executor, *worker.Effect) {}
+func (*httpBackends) execEffect(*executor, *session.Effect) {}
 
 func (*httpBackends) failures() map[string]string { return nil }
 

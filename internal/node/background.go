@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 )
 
@@ -74,7 +75,7 @@ func (b *backgroundRunner) runTranscodeJob(job func()) {
 
 // startTranscoding transcodes large payloads outside the event loop, and notifies the worker when
 // that is done.
-func (e *executor) startTranscoding(c *worker.Conversion) {
+func (e *executor) startTranscoding(c *session.Conversion) {
 	e.node.env.RunTranscodeJob(func() {
 		if !e.node.isClosing.Load() {
 			c.Run()

@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 )
 
@@ -41,12 +42,12 @@ func (n *Node) serveUntilCallsEnd(delay time.Duration, callsDeadline time.Time) 
 		return !isAlone || n.holdsForAllWorkers((*worker.Worker).HasFinishedLoneStage)
 	}
 
-	n.enterLoneStage(worker.LoneDrainServing)
+	n.enterLoneStage(session.LoneDrainServing)
 	n.system.Sleep(delay)
 	lastCallsPeriod := min(n.timeUntil(callsDeadline)/4, maxLastCallsPeriod)
 	n.waitUntil(callsDeadline.Add(-lastCallsPeriod), stageHasEnded)
 
-	for _, stage := range []uint8{worker.LoneDrainNestedCalls, worker.LoneDrainNoCalls} {
+	for _, stage := range []uint8{session.LoneDrainNestedCalls, session.LoneDrainNoCalls} {
 		if isAlone {
 			n.enterLoneStage(stage)
 			n.waitUntil(callsDeadline, stageHasEnded)
@@ -57,7 +58,7 @@ func (n *Node) serveUntilCallsEnd(delay time.Duration, callsDeadline time.Time) 
 		n.log.Warn(drainExpiredMessage, "clients", n.countOpenClients())
 	}
 	if !isAlone { // the gradual drain refuses calls by its own rules
-		n.enterLoneStage(worker.LoneDrainServing)
+		n.enterLoneStage(session.LoneDrainServing)
 	}
 	return isAlone
 }
@@ -70,7 +71,7 @@ func (n *Node) deliverLastEvents(callsDeadline time.Time) {
 	}
 
 	n.stopBridge()
-	n.enterLoneStage(worker.LoneDrainNoInput)
+	n.enterLoneStage(session.LoneDrainNoInput)
 	waitBriefly(func() bool { return n.holdsForAllWorkers((*worker.Worker).HasFinishedLoneStage) })
 	for range mailboxRounds {
 		for _, h := range n.executors {
@@ -99,7 +100,7 @@ func (n *Node) closeSessionsTogether(callsDeadline time.Time) {
 
 	// See closeSessionsGradually for the reason why some sessions are closed last.
 	n.postToAllWorkers(worker.Input{Kind: worker.InPostponeDrainClose, On: true})
-	n.enterLoneStage(worker.LoneDrainClosing)
+	n.enterLoneStage(session.LoneDrainClosing)
 	waitForClients()
 
 	n.postToAllWorkers(worker.Input{Kind: worker.InPostponeDrainClose})

@@ -13,7 +13,6 @@ import (
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/session/hook"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -93,7 +92,7 @@ func (p *loadedPlugin) close() {
 // installedHook is one hook on one worker: either a plugin instance, or the hook of the Go program
 // that embeds the node. Only the worker's executor may access it.
 type installedHook struct {
-	hook     *worker.InstalledHook
+	hook     *hook.Installed
 	instance pluginInstance // the plugin's instance on this worker; nil for the embedding program's hook
 }
 
@@ -181,17 +180,17 @@ func (n *Node) shutDownPlugins() {
 // installHooks replaces the worker's hooks with its instances of the given plugins. If a Go program
 // embeds the node and has a hook, that hook runs before the plugins.
 func (e *executor) installHooks(all []runningPlugin) {
-	countsByHookName := map[string]*worker.HookCounts{}
+	countsByHookName := map[string]*hook.Counts{}
 	for _, s := range e.installedHooks {
 		countsByHookName[s.hook.Name] = s.hook.Counts
 	}
 
 	previous := e.installedHooks
 	e.installedHooks = nil
-	add := func(j *worker.InstalledHook, i pluginInstance) {
+	add := func(j *hook.Installed, i pluginInstance) {
 		j.Counts = countsByHookName[j.Name]
 		if j.Counts == nil {
-			j.Counts = new(worker.HookCounts)
+			j.Counts = new(hook.Counts)
 		}
 		j.Clock = func() int64 { return int64(time.Since(startedAt)) }
 		e.installedHooks = append(e.installedHooks, installedHook{j, i})
@@ -201,19 +200,19 @@ func (e *executor) installHooks(all []runningPlugin) {
 		if len(previous) > 0 {
 			e.installedHooks = append(e.installedHooks, previous[0])
 		} else {
-			add(&worker.InstalledHook{Name: telemetry.EmbedderHookName, Hook: programHook()}, nil)
+			add(&hook.Installed{Name: telemetry.EmbedderHookName, Hook: programHook()}, nil)
 		}
 	}
 
 	for _, p := range all {
 		i := p.instances[e.index]
-		add(&worker.InstalledHook{
+		add(&hook.Installed{
 			Name: p.cfg.Name, Hook: i, Realms: p.cfg.Realms, URIs: patternRules(p.cfg.URIs),
 			Open: p.cfg.OnFailure == config.FailOpen, ReportOnly: p.cfg.ReportOnly,
 		}, i)
 	}
 
-	hookList := make([]*worker.InstalledHook, len(e.installedHooks))
+	hookList := make([]*hook.Installed, len(e.installedHooks))
 	for i := range e.installedHooks {
 		hookList[i] = e.installedHooks[i].hook
 	}

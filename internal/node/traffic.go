@@ -5,8 +5,8 @@ import (
 
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/traffic"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -32,4 +32,4 @@ func (e *executor) DescribeToken(issuer string, expires int64) *admin.SessionTok
 }
 
 // QueuedBytes implements metaapi.Executor.
-func (e *executor) QueuedBytes(c worker.Conn) int { return e.loop.Queued(transport.ConnID(c)) }
+func (e *executor) QueuedBytes(c session.Conn) int { return e.loop.Queued(transport.ConnID(c)) }

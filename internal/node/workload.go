@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
@@ -118,7 +119,7 @@ func (m *workMeter) init(loop transport.Loop, w *worker.Worker, cluster *cluster
 }
 
 // step is Worker.Step, but measures the results of history reads.
-func (m *workMeter) step(in *worker.Input, out []worker.Effect) []worker.Effect {
+func (m *workMeter) step(in *worker.Input, out []session.Effect) []session.Effect {
 	if in.Kind != worker.InQueryResponse || !m.worker.IsRunningRead(in.Token) {
 		return m.worker.Step(in, out)
 	}

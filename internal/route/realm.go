@@ -122,13 +122,23 @@ type Snapshot struct {
 
 // SnapshotCell holds a realm's current Snapshot. Only the cluster loop calls Store; any goroutine
 // may call Load.
-type SnapshotCell struct{ current atomic.Pointer[Snapshot] }
+type SnapshotCell struct {
+	current atomic.Pointer[Snapshot]
+	version atomic.Uint64
+}
 
 // Load returns the current snapshot, which is never nil.
 func (c *SnapshotCell) Load() *Snapshot { return c.current.Load() }
 
 // Store makes s the current snapshot.
-func (c *SnapshotCell) Store(s *Snapshot) { c.current.Store(s) }
+func (c *SnapshotCell) Store(s *Snapshot) {
+	c.current.Store(s)
+	c.version.Add(1)
+}
+
+// Version counts the calls of Store. A cache can keep it instead of a snapshot, which it would pin
+// in memory. It must read the version first.
+func (c *SnapshotCell) Version() uint64 { return c.version.Load() }
 
 // Realm is the state of one realm that a node's workers and tables share.
 //

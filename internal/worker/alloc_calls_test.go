@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -52,11 +53,11 @@ func TestProgressiveCallAllocs(t *testing.T) {
 		i := uint64(0)
 		b.ExpectNoAllocs("progressive call", func() {
 			i++
-			b.ExpectEffectKinds(b.FeedMessage(caller, first.at(i)), worker.FxSend)
-			b.ExpectEffectKinds(b.FeedMessage(caller, part.at(i)), worker.FxSend)
-			b.ExpectEffectKinds(b.FeedMessage(caller, part.at(i)), worker.FxSend)
-			b.ExpectEffectKinds(b.FeedMessage(caller, last.at(i)), worker.FxSend)
-			b.ExpectEffectKinds(b.FeedMessage(callee, yields[i-1]), worker.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, first.at(i)), session.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, part.at(i)), session.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, part.at(i)), session.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, last.at(i)), session.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(callee, yields[i-1]), session.FxSend)
 		})
 		if b.Worker.Pending() != 0 {
 			t.Error("a call did not end")
@@ -94,16 +95,16 @@ func TestProgressiveCallOutAllocs(t *testing.T) {
 		}
 		fx = b.FeedMessage(caller, last.at(i))
 		if i == 1 { // the first pause sets the timer for signs of life
-			b.ExpectEffectKinds(fx, worker.FxPause, worker.FxWakeAt)
+			b.ExpectEffectKinds(fx, session.FxPause, session.FxWakeAt)
 		} else {
-			b.ExpectEffectKinds(fx, worker.FxPause)
+			b.ExpectEffectKinds(fx, session.FxPause)
 		}
 		accept.Call, reply.Call = sent.Call, sent.Call
 		bytes = wire.AppendFrame(bytes[:0], &accept)
-		b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: bytes}), worker.FxResume,
-			worker.FxForward)
+		b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: bytes}), session.FxResume,
+			session.FxForward)
 		bytes = wire.AppendFrame(bytes[:0], &reply)
-		b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: bytes}), worker.FxSend)
+		b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: bytes}), session.FxSend)
 	})
 	if b.Worker.Pending() != 0 {
 		t.Error("a call did not end")
@@ -122,10 +123,10 @@ func TestReroutedCallAllocs(t *testing.T) {
 	i := uint64(0)
 	b.ExpectNoAllocs("rerouted call", func() {
 		i++
-		b.ExpectEffectKinds(b.FeedMessage(caller, call.at(i)), worker.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(caller, call.at(i)), session.FxSend)
 		binary.BigEndian.PutUint64(refuse[4:], i)
-		b.ExpectEffectKinds(b.FeedMessage(away, refuse), worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(there, yield.at(i)), worker.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(away, refuse), session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(there, yield.at(i)), session.FxSend)
 	})
 	if b.Worker.Pending() != 0 {
 		t.Error("a call did not end")
@@ -142,7 +143,7 @@ func TestPublishPassthruAllocs(t *testing.T) {
 		pub, _ := b.Join(s)
 		m := routertest.EncodeFromJSON(t, s,
 			`[16,1,{"ppt_scheme":"wamp","ppt_cipher":"aes256gcm","x_any":{"a":[1.5]}},"a.b",["\u0000wcHBwcHBwcE="]]`)
-		b.ExpectEffectKinds(b.FeedMessage(pub, m), worker.FxFanout, worker.FxFanout, worker.FxFanout)
+		b.ExpectEffectKinds(b.FeedMessage(pub, m), session.FxFanout, session.FxFanout, session.FxFanout)
 		b.ExpectNoAllocs("publish", func() { b.FeedMessage(pub, m) })
 	}
 }
@@ -158,7 +159,7 @@ func TestRefusedCallAllocs(t *testing.T) {
 		caller, _ := b.Join(s)
 		unroutableCall := routertest.EncodeFromJSON(t, s, `[48,7,{},"p.nobody"]`)
 		b.ExpectNoAllocs("call without a callee", func() {
-			b.ExpectEffectKinds(b.FeedMessage(caller, unroutableCall), worker.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, unroutableCall), session.FxSend)
 		})
 		call := routertest.EncodeFromJSON(t, s, `[48,8,{},"p.q"]`)
 		cancel := routertest.EncodeFromJSON(t, s, `[49,8,{"mode":"kill"}]`)
@@ -166,8 +167,8 @@ func TestRefusedCallAllocs(t *testing.T) {
 		yield := newNumbered(t, `[70,`+anyNumber+`,{},[1]]`)
 		b.ExpectNoAllocs("call that is canceled", func() {
 			i++
-			b.ExpectEffectKinds(b.FeedMessage(caller, call), worker.FxSend)
-			b.ExpectEffectKinds(b.FeedMessage(caller, cancel), worker.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, call), session.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(caller, cancel), session.FxSend)
 			b.FeedMessage(callee, yield.at(i))
 		})
 	}

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -29,7 +30,7 @@ func TestAllFeaturesAllocs(t *testing.T) {
 		for _, uri := range []string{"com.open.a", "com.asked"} { // by a rule, and by the authorizer
 			publish := routertest.EncodeFromJSON(t, s,
 				fmt.Sprintf(`[16,1,{"acknowledge":true},%q,%s]`, uri, routertest.SamplePayloadJSON))
-			b.ExpectEffectKinds(b.FeedMessage(a, publish), worker.FxFanout, worker.FxSend)
+			b.ExpectEffectKinds(b.FeedMessage(a, publish), session.FxFanout, session.FxSend)
 			b.ExpectNoAllocs(s.String()+": publish "+uri, func() { b.FeedMessage(a, publish) })
 
 			call := routertest.EncodeFromJSON(t, s, fmt.Sprintf(`[48,9,{},%q,%s]`, uri, routertest.SamplePayloadJSON))
@@ -40,8 +41,8 @@ func TestAllFeaturesAllocs(t *testing.T) {
 			}
 			i := 0
 			b.ExpectNoAllocs(s.String()+": call "+uri, func() {
-				b.ExpectEffectKinds(b.FeedMessage(a, call), worker.FxSend)
-				b.ExpectEffectKinds(b.FeedMessage(c, yields[i]), worker.FxSend)
+				b.ExpectEffectKinds(b.FeedMessage(a, call), session.FxSend)
+				b.ExpectEffectKinds(b.FeedMessage(c, yields[i]), session.FxSend)
 				i++
 				n++
 			})
@@ -69,6 +70,6 @@ func TestAllFeaturesForwardAllocs(t *testing.T) {
 	f.From = wire.Identity{Session: 99, AuthID: []byte("joe"), AuthRole: []byte("user"), Trust: 8}
 	f.Payload = codec.Payload{N: 1, Raw: []byte{0x91, 0x01}}
 	bytes := wire.AppendFrame(nil, &f)
-	b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}), worker.FxFanout)
+	b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}), session.FxFanout)
 	b.ExpectNoAllocs("forward in", func() { b.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}) })
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -22,7 +23,7 @@ func TestRetainedPublicationAllocs(t *testing.T) {
 	local.Tables.Commit()
 	publisher, _ := local.Join(wamp.JSON)
 	fx := local.FeedMessage(publisher, publish)
-	posted := slices.IndexFunc(fx, func(e worker.Effect) bool { return e.Kind == worker.FxPostToWorker })
+	posted := slices.IndexFunc(fx, func(e session.Effect) bool { return e.Kind == session.FxPostToWorker })
 	frame := slices.Clone(fx[posted].Bytes)
 
 	if n := testing.AllocsPerRun(100, func() { local.FeedMessage(publisher, publish) }); n != 1 {
@@ -34,6 +35,6 @@ func TestRetainedPublicationAllocs(t *testing.T) {
 	remote.Join(wamp.MsgPack, subscribe)
 	remote.ExpectNoAllocs("live event", func() {
 		remote.ExpectEffectKinds(remote.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: frame}),
-			worker.FxFanout, worker.FxFanout)
+			session.FxFanout, session.FxFanout)
 	})
 }

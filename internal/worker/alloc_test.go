@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -55,7 +56,7 @@ func TestForwardOutAllocs(t *testing.T) {
 	m := routertest.EncodeFromJSON(t, wamp.MsgPack,
 		`[16,1,{"exclude_authid":["x"],"eligible":[5]},"a.b",`+routertest.SamplePayloadJSON+`]`)
 	fx := b.FeedMessage(pub, m)
-	b.ExpectEffectKinds(fx, worker.FxPostToWorker, worker.FxForward)
+	b.ExpectEffectKinds(fx, session.FxPostToWorker, session.FxForward)
 	var to []uint8
 	for n := range fx[1].Nodes.Each {
 		to = append(to, n)
@@ -84,7 +85,7 @@ func TestForwardInAllocs(t *testing.T) {
 	f.Filter.Exclude = []uint64{4, 5}
 	f.Payload = codec.Payload{N: 1, Raw: []byte{0x91, 0x01}}
 	bytes := wire.AppendFrame(nil, &f)
-	b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}), worker.FxFanout)
+	b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}), session.FxFanout)
 	b.ExpectNoAllocs("forward in", func() { b.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}) })
 }
 
@@ -162,8 +163,8 @@ func TestInvokeInAllocs(t *testing.T) {
 	b.ExpectNoAllocs("invoke in, yield out", func() {
 		invoke.Call++
 		bytes = wire.AppendFrame(bytes[:0], &invoke)
-		b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: bytes}), worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(callee, yields[i]), worker.FxForward)
+		b.ExpectEffectKinds(b.Step(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: bytes}), session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(callee, yields[i]), session.FxForward)
 		i++
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -19,22 +20,22 @@ import (
 func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout) {
 	realm := x.realm
 	if q.Realm != "" {
-		realm = w.config.Realms.Find(wamp.UnsafeBytes(q.Realm))
+		realm = w.core.Config.Realms.Find(wamp.UnsafeBytes(q.Realm))
 	}
 
 	timeout := q.Timeout
 	if timeout == 0 {
 		timeout = DefaultCalloutTimeout
 	}
-	timeout = min(timeout, w.limits.HelloTimeout/2)
+	timeout = min(timeout, w.core.Limits.HelloTimeout/2)
 
-	serializer := w.sessions.receivers[slot].serializer
+	serializer := w.core.Sessions.Receivers[slot].Serializer
 	argsOf := authenticatorArgs
 	if x.realm.LikeCrossbar {
 		argsOf = crossbarAuthenticatorArgs
 		if q.Attempt.HeadersDropped {
-			w.stats.Limited[route.LimitCallouts]++
-			w.abortSession(slot, wamp.ErrUnavailable, headersDroppedText)
+			w.core.Stats.Limited[route.LimitCallouts]++
+			w.core.AbortSession(slot, wamp.ErrUnavailable, headersDroppedText)
 			return
 		}
 	}
@@ -46,13 +47,13 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 		timeout:   timeout,
 		args:      argsOf(q, serializer),
 		purpose:   route.ForLogin,
-		owner:     loginOwner(&q.Attempt.Channel),
+		owner:     session.LoginOwner(&q.Attempt.Channel),
 	}
 	suspended = w.callouts.start(slot, call, func(r *calloutResult) {
 		v, ok := parseAuthenticatorResponse(r)
 		if ok && v != nil && x.realm.LikeCrossbar {
 			var err error
-			x.welcomeExtra, err = readCrossbarResult(&w.transcoding.transcoder, r, v, serializer)
+			x.welcomeExtra, err = readCrossbarResult(&w.core.Transcoding.Transcoder, r, v, serializer)
 			if err != nil {
 				ok = false
 				r.failureReason = err.Error()
@@ -60,7 +61,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 		}
 
 		if !ok {
-			w.stats.Unanswered++
+			w.core.Stats.Unanswered++
 		}
 		if !w.callouts.endSuspension(slot, suspended) {
 			return
@@ -71,7 +72,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 			o = q.Answered(v)
 		}
 		if r.tooManyCallouts && o.Refusal != nil {
-			w.abortSession(slot, o.Refusal.URI, calloutsFullText)
+			w.core.AbortSession(slot, o.Refusal.URI, calloutsFullText)
 			return
 		}
 
@@ -85,7 +86,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 			// With a challenge, the authenticator can only fail to find the user, which must stay
 			// secret.
 			isDenied := o.Refusal != nil && o.Refusal.URI == wamp.ErrAuthenticationDenied
-			if isDenied && q.Method == auth.MethodTicket && w.sessions.ofBridge.has(slot) {
+			if isDenied && q.Method == auth.MethodTicket && w.core.Sessions.OfBridge.Has(slot) {
 				o.Refusal = auth.AuthenticatorExceptionRefusal
 			}
 		}
@@ -101,16 +102,16 @@ const badAuthResponseLogInterval = int64(time.Minute)
 
 // logException logs, at a limited rate, that an authenticator or authorizer has raised an
 // exception.
-func (w *Worker) logException(limiter *logLimiter, kind, procedure, quotedText string) {
-	if limiter.allow(w.now, badAuthResponseLogInterval) {
+func (w *Worker) logException(limiter *session.LogLimiter, kind, procedure, quotedText string) {
+	if limiter.Allow(w.core.Now, badAuthResponseLogInterval) {
 		text := fmt.Sprintf("the %s %.200q raised the exception %s", kind, procedure, quotedText)
-		w.emitEffect(Effect{Kind: FxLog, Level: 4, Text: text})
+		w.core.EmitEffect(session.Effect{Kind: session.FxLog, Level: 4, Text: text})
 	}
 }
 
 // logUnusableResponse logs, at a limited rate, why an authenticator's response was unusable.
 func (w *Worker) logUnusableResponse(q *auth.Callout, r *calloutResult) {
-	if !w.logins.badResponseLogLimiter.allow(w.now, badAuthResponseLogInterval) {
+	if !w.logins.badResponseLogLimiter.Allow(w.core.Now, badAuthResponseLogInterval) {
 		return
 	}
 
@@ -125,7 +126,7 @@ func (w *Worker) logUnusableResponse(q *auth.Callout, r *calloutResult) {
 
 	text := fmt.Sprintf("the authenticator %.200q returned no usable response, so logins were rejected: %s",
 		q.Procedure, reason)
-	w.emitEffect(Effect{Kind: FxLog, Level: 4, Text: text})
+	w.core.EmitEffect(session.Effect{Kind: session.FxLog, Level: 4, Text: text})
 }
 
 // authenticatorArgs returns the arguments of an authenticator: the realm, the authid and the

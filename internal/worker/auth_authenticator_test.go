@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -12,7 +13,7 @@ import (
 
 // An authenticator receives the client's certificate and assigns its identity (AUT-06).
 func TestAUT_06_TheCertificateIsForwarded(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	z := c.Connect("z", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(z, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`, `[64,1,{},"com.auth.who"]`)
 	z.Received = nil
@@ -34,7 +35,7 @@ func TestAUT_06_TheCertificateIsForwarded(t *testing.T) {
 // details.
 func TestAuthenticatorGetsAuthExtraAndTransport(t *testing.T) {
 	for _, method := range []string{"ticket", "anonymous"} {
-		c := routertest.New(t, 1, 1, 0, worker.Limits{})
+		c := routertest.New(t, 1, 1, 0, session.Limits{})
 		z := c.Connect("z", 0, 0, wamp.JSON, 0)
 		c.SendAndSettle(z, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`, `[64,1,{},"com.auth.who"]`)
 		z.Received = nil
@@ -62,7 +63,7 @@ func TestAuthenticatorGetsAuthExtraAndTransport(t *testing.T) {
 
 // authextra is stored during the challenge, so its size is limited. The ABORT names the limit.
 func TestOversizedAuthExtraIsRefused(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(a,
 		`[1,"dyn",{"roles":{"caller":{}},"authid":"anna","authmethods":["ticket"],"authextra":{"photo":"`+
@@ -76,7 +77,7 @@ func TestOversizedAuthExtraIsRefused(t *testing.T) {
 // An unusable authenticator response is logged once, not for every client.
 func TestUnusableAuthenticatorResponseIsLoggedOnce(t *testing.T) {
 	for _, answer := range []string{`{"role":5}`, `[]`, `null`, `{}`} {
-		c := routertest.New(t, 1, 1, 0, worker.Limits{})
+		c := routertest.New(t, 1, 1, 0, session.Limits{})
 		z := c.Connect("z", 0, 0, wamp.JSON, 0)
 		c.SendAndSettle(z, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`, `[64,1,{},"com.auth.who"]`)
 		w := c.Nodes[0].Workers[0]
@@ -91,7 +92,7 @@ func TestUnusableAuthenticatorResponseIsLoggedOnce(t *testing.T) {
 				Conn:  z.ID,
 				Bytes: []byte(`[70,` + string('1'+byte(i)) + `,{},[` + answer + `]]`),
 			}, nil) {
-				if e.Kind == worker.FxLog {
+				if e.Kind == session.FxLog {
 					logged = append(logged, e.Text)
 				}
 			}

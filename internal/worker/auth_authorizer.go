@@ -8,6 +8,8 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
+	"kleeblatt/internal/session/tail"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -119,19 +121,19 @@ func (a *authorizerResult) denialText() string {
 }
 
 // authorizerKeyOf returns the cache key for a session's permission, without the options.
-func (st *authorizationState) authorizerKeyOf(slot uint32, p permission) crossbarAuthorizerCacheKey {
-	s := &st.sessions.sessions[slot]
+func (st *authorizationState) authorizerKeyOf(slot uint32, p session.Permission) crossbarAuthorizerCacheKey {
+	s := &st.sessions.BySlot[slot]
 	key := crossbarAuthorizerCacheKey{
 		authorizerCacheKey: authorizerCacheKey{
-			s.realm, s.authRole, s.authID, st.credentials.claimsOf(slot), p.action, p.match, p.uri,
+			s.Realm, s.AuthRole, s.AuthID, st.worker.core.Credentials.ClaimsOf(slot), p.Action, p.Match, p.URI,
 		},
 	}
 
-	if s.realm.LikeCrossbar {
-		key.authMethod = st.sessions.receivers[slot].authMethod
-		key.authSource = s.authSource
-		if s.authSource == route.AuthDynamic {
-			key.origin = st.credentials.originOf(slot)
+	if s.Realm.LikeCrossbar {
+		key.authMethod = st.sessions.Receivers[slot].AuthMethod
+		key.authSource = s.AuthSource
+		if s.AuthSource == route.AuthDynamic {
+			key.origin = st.worker.core.Credentials.OriginOf(slot)
 		}
 	}
 	return key
@@ -152,17 +154,17 @@ func (st *authorizationState) authorizerDecision(
 		}
 	}
 
-	s := &st.sessions.sessions[slot]
-	r := &st.sessions.receivers[slot]
-	key := st.authorizerKeyOf(slot, permission{a, match, wamp.UnsafeString(m.URI)})
-	if s.realm.LikeCrossbar {
-		st.keyOptions = st.transcoder.AppendStandardOptions(st.keyOptions[:0], r.serializer, m, match, false)
+	s := &st.sessions.BySlot[slot]
+	r := &st.sessions.Receivers[slot]
+	key := st.authorizerKeyOf(slot, session.Permission{Action: a, Match: match, URI: wamp.UnsafeString(m.URI)})
+	if s.Realm.LikeCrossbar {
+		st.keyOptions = st.transcoder.AppendStandardOptions(st.keyOptions[:0], r.Serializer, m, match, false)
 		key.options = wamp.UnsafeString(st.keyOptions)
 	}
 
-	if d := st.cache.decision(st.worker.now, &key); d != nil {
-		if st.worker.tail.IsActive() {
-			st.worker.tail.onDecision(slot, s.id, d, 0)
+	if d := st.cache.decision(st.worker.core.Now, &key); d != nil {
+		if st.worker.core.Tail.IsActive() {
+			st.worker.tailDecision(slot, s.ID, d, 0)
 		}
 		return d
 	}
@@ -170,20 +172,12 @@ func (st *authorizationState) authorizerDecision(
 	key.authID = strings.Clone(key.authID)
 	key.uri = strings.Clone(key.uri)
 	key.options = strings.Clone(key.options)
-	var options any = matchOption(match)
-	if s.realm.LikeCrossbar {
-		options = codec.EncodedValue(st.transcoder.AppendStandardOptions(nil, r.serializer, m, match, true))
+	var options any = session.MatchOption(match)
+	if s.Realm.LikeCrossbar {
+		options = codec.EncodedValue(st.transcoder.AppendStandardOptions(nil, r.Serializer, m, match, true))
 	}
 	st.awaitAuthorizer(slot, key, options)
 	return nil
-}
-
-// matchOption returns the options of a request that has none apart from its match policy.
-func matchOption(match wamp.Match) codec.Dict {
-	if match == wamp.Exact {
-		return codec.Dict{}
-	}
-	return codec.Dict{{Key: "match", Value: match.String()}}
 }
 
 // crossbarSessionDetails returns the additional session details that an authorizer gets in a realm
@@ -209,8 +203,8 @@ func crossbarSessionDetails(method auth.MethodCode, source route.AuthSource, ori
 // awaitAuthorizer calls the authorizer, and suspends the current message and all later ones until
 // it responds.
 func (st *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorizerCacheKey, options any) {
-	authorizer := st.sessions.sessions[slot].role.Authorizer
-	p := permission{key.action, key.match, key.uri}
+	authorizer := st.sessions.BySlot[slot].Role.Authorizer
+	p := session.Permission{Action: key.action, Match: key.match, URI: key.uri}
 	var x *suspendedSession
 	x = st.callAuthorizer(slot, key.claims, p, options, func(d authorizerResult, cache bool) {
 		if st.callouts.endSuspension(slot, x) {
@@ -218,11 +212,11 @@ func (st *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorize
 
 			// If a reload has replaced the authorizer, or the response may predate a change of
 			// permissions, the message is authorized again.
-			if st.sessions.sessions[slot].role.Authorizer != authorizer || x.decisionsAreOutdated {
+			if st.sessions.BySlot[slot].Role.Authorizer != authorizer || x.decisionsAreOutdated {
 				x.authorizerDecisions = nil
 			} else {
 				if cache {
-					st.cache.store(st.worker.now, key, authorizer, d)
+					st.cache.store(st.worker.core.Now, key, authorizer, d)
 				}
 				x.authorizerDecisions = append(x.authorizerDecisions, d)
 			}
@@ -230,7 +224,8 @@ func (st *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorize
 			st.currentDecisions = x.authorizerDecisions
 			st.worker.redispatchMessage(slot, x.pendingMessage, x.receivedAt)
 			st.currentDecisions = nil
-			if x.wasRenewed && d.Allowed && !authorizer.KeepOnRenewal && st.sessions.sessions[slot].state == stateOpen {
+			if x.wasRenewed && d.Allowed && !authorizer.KeepOnRenewal &&
+				st.sessions.BySlot[slot].State == session.StateOpen {
 				st.rechecks.recheckInBackground(slot) // the renewal's own recheck could not cover this request
 			}
 			st.worker.inboxes.advance(slot)
@@ -238,10 +233,10 @@ func (st *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorize
 	})
 
 	x.authorizerDecisions = append(x.authorizerDecisions, st.currentDecisions...)
-	x.pendingMessage = append([]byte(nil), st.worker.currentInput.encodedMessage...)
+	x.pendingMessage = append([]byte(nil), st.worker.core.CurrentInput.EncodedMessage...)
 	st.callouts.chargeBytes(x, len(x.pendingMessage))
 	st.worker.inboxes.onWait(slot, x,
-		queuedMessage{kind: queuedKindOf(&st.worker.currentInput.message), permission: p}, x.receivedAt)
+		queuedMessage{kind: queuedKindOf(&st.worker.core.CurrentInput.Message), permission: p}, x.receivedAt)
 }
 
 // callAuthorizer suspends a session, calls the authorizer of its role, and passes the decision to
@@ -249,7 +244,7 @@ func (st *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorize
 func (st *authorizationState) callAuthorizer(
 	slot uint32,
 	claims auth.Claims,
-	p permission,
+	p session.Permission,
 	options any,
 	callback func(d authorizerResult, cacheable bool),
 ) *suspendedSession {
@@ -262,19 +257,19 @@ func (st *authorizationState) callAuthorizer(
 func (st *authorizationState) authorizerCall(
 	slot uint32,
 	claims auth.Claims,
-	p permission,
+	p session.Permission,
 	options any,
 ) (callout, func(*calloutResult) (d authorizerResult, cacheable bool)) {
-	s := &st.sessions.sessions[slot]
-	authorizer := s.role.Authorizer
-	realm := s.realm
+	s := &st.sessions.BySlot[slot]
+	authorizer := s.Role.Authorizer
+	realm := s.Realm
 	if authorizer.Realm != "" {
 		realm = st.realms.Find(wamp.UnsafeBytes(authorizer.Realm))
 	}
 
 	details := codec.Dict{
-		{Key: "session", Value: s.id}, {Key: "realm", Value: s.realm.Name}, {Key: "authid", Value: s.authID},
-		{Key: "authrole", Value: s.authRole},
+		{Key: "session", Value: s.ID}, {Key: "realm", Value: s.Realm.Name}, {Key: "authid", Value: s.AuthID},
+		{Key: "authrole", Value: s.AuthRole},
 	}
 	if text := claims.JSON(); text != "" {
 		encoded, err := st.transcoder.TranscodeValue(nil, wamp.JSON, wamp.MsgPack, wamp.UnsafeBytes(text))
@@ -283,38 +278,39 @@ func (st *authorizationState) authorizerCall(
 		}
 		details = append(details, codec.DictEntry{Key: "claims", Value: codec.EncodedValue(encoded)})
 	}
-	if s.realm.LikeCrossbar {
-		method := st.sessions.receivers[slot].authMethod
-		details = append(details, crossbarSessionDetails(method, s.authSource, st.credentials.originOf(slot))...)
+	if s.Realm.LikeCrossbar {
+		method := st.sessions.Receivers[slot].AuthMethod
+		details = append(details,
+			crossbarSessionDetails(method, s.AuthSource, st.worker.core.Credentials.OriginOf(slot))...)
 	}
 
-	args := []any{details, p.uri, auth.ActionNames[p.action], options}
+	args := []any{details, p.URI, auth.ActionNames[p.Action], options}
 	call := callout{
 		realm:      realm,
 		procedure:  authorizer.Procedure,
 		timeout:    cmp.Or(authorizer.Timeout, DefaultCalloutTimeout),
 		args:       args,
 		purpose:    route.ForAuthorization,
-		owner:      st.sessions.backendOwner(slot),
+		owner:      st.sessions.BackendOwner(slot),
 		permission: p,
-		isForPage:  s.role.isForPages,
+		isForPage:  s.Role.IsForPages,
 	}
 
-	session := s.id
-	calledAt := st.worker.now
+	session := s.ID
+	calledAt := st.worker.core.Now
 	return call, func(r *calloutResult) (authorizerResult, bool) {
 		d := authorizerResult{
 			failureReason:   r.failureReason,
 			tooManyCallouts: r.tooManyCallouts,
 			errorURI:        r.errorURI,
 			exceptionText:   r.exceptionText(),
-			action:          p.action,
-			match:           p.match,
-			uri:             p.uri,
+			action:          p.Action,
+			match:           p.Match,
+			uri:             p.URI,
 		}
 
 		cacheable := d.parse(r)
-		st.worker.tail.onDecision(slot, session, &d, calledAt)
+		st.worker.tailDecision(slot, session, &d, calledAt)
 		if d.hasFailed {
 			st.stats.Unanswered++
 		}
@@ -366,7 +362,7 @@ func (c *authzCache) decision(now int64, key *crossbarAuthorizerCacheKey) *autho
 }
 
 // discard removes the cached decisions about the selected users.
-func (c *authzCache) discard(selects func(sessionUser) bool) {
+func (c *authzCache) discard(selects func(session.User) bool) {
 	maps.DeleteFunc(c.authorizerDecisions, func(k authorizerCacheKey, _ *cachedDecision) bool {
 		return selects(k.user())
 	})
@@ -375,7 +371,9 @@ func (c *authzCache) discard(selects func(sessionUser) bool) {
 	})
 }
 
-func (k *authorizerCacheKey) user() sessionUser { return sessionUser{k.realm.Name, k.authID, k.role} }
+func (k *authorizerCacheKey) user() session.User {
+	return session.User{Realm: k.realm.Name, AuthID: k.authID, Role: k.role}
+}
 
 // parse reads the authorizer's response: a bool, or a dict with allow and optionally disclose and
 // cache. An ERROR is a denial. It reports whether the decision may be cached.
@@ -418,4 +416,30 @@ func (a *authorizerResult) parseDict(dict codec.Dict) (cacheable bool) {
 
 	a.Disclose = a.Disclose && a.Allowed
 	return cacheable && !a.hasFailed
+}
+
+// tailDecision records an authorizer's decision about a session, unless that has ended. calledAt is
+// 0 for a cached decision.
+func (w *Worker) tailDecision(slot uint32, session uint64, d *authorizerResult, calledAt int64) {
+	if !w.core.Tail.IsActive() || w.core.Sessions.BySlot[slot].ID != session {
+		return
+	}
+
+	r := w.core.Tail.RecordOf(tail.Authorize, slot, d.uri)
+	r.Action = auth.ActionNames[d.action]
+	switch {
+	case d.hasFailed || d.errorURI != "":
+		r.Text = "the authorizer " + d.failureCause()
+	case d.Allowed && calledAt == 0:
+		r.Text = "allowed (cached)"
+	case d.Allowed:
+		r.Text = "allowed"
+	case calledAt == 0:
+		r.Text = "denied (cached)"
+	default:
+		r.Text = "denied"
+	}
+
+	r.Duration = r.At - cmp.Or(calledAt, r.At)
+	w.core.Tail.Add(&r)
 }

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -19,7 +20,7 @@ const allowAndCache = `{"allow":true,"cache":true}`
 // withCrossbarAuthorizer returns a realm that imitates Crossbar. The user boss is its
 // authenticator, and the authorizer of customers and anonymous clients.
 func withCrossbarAuthorizer(t *testing.T) *tokenWorld {
-	w := &tokenWorld{Cluster: routertest.New(t, 1, 1, 0, worker.Limits{})}
+	w := &tokenWorld{Cluster: routertest.New(t, 1, 1, 0, session.Limits{})}
 	role := &route.RoleConfig{
 		Rules: routertest.MustCompileRules(auth.Rule{
 			URI:   wamp.ProcedureAddTestament,

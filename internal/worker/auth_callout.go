@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/crossing"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -16,7 +16,7 @@ import (
 
 // An auth callout is a call from the router to an authenticator or authorizer, on behalf of a
 // session. Except in a recheck, the session is suspended until the response. It is an ordinary
-// call, with a record in Worker.outgoingCalls, a deadline and one response. Its caller is an
+// call, with a record in Dealer.outgoingCalls, a deadline and one response. Its caller is an
 // internal session without a connection, of which the worker creates one per realm on demand. A
 // callout that a URL serves needs neither the record nor that session (auth_callout_http.go).
 
@@ -29,9 +29,9 @@ type callout struct {
 	timeout    time.Duration
 	args       []any
 	purpose    route.CallPurpose
-	owner      reserve.Owner // the user concerned, for the queue of an HTTP backend
-	permission permission    // what an authorizer is to decide
-	isForPage  bool          // the user is a page of the embedding program
+	owner      reserve.Owner      // the user concerned, for the queue of an HTTP backend
+	permission session.Permission // what an authorizer is to decide
+	isForPage  bool               // the user is a page of the embedding program
 }
 
 // calloutHandle identifies a callout in flight, so that it can be canceled.
@@ -60,7 +60,7 @@ type calloutResult struct {
 // connection or in its inbox, which preserves their order.
 type suspendedSession struct {
 	calloutHandle
-	conn                Conn
+	conn                session.Conn
 	isLogin             bool   // the session has not been welcomed yet
 	reloadGeneration    uint32 // the worker's count of reloads when the session was suspended
 	pendingMessage      []byte // the message to dispatch again when an open session continues
@@ -77,11 +77,9 @@ type suspendedSession struct {
 
 // calloutState holds the callouts and suspended sessions of a worker.
 type calloutState struct {
-	worker    *Worker
-	sessions  *sessionTable
-	calls     *dealer.Calls
-	httpCalls *httpCalls
-	stats     *Stats
+	worker   *Worker
+	sessions *session.Table
+	stats    *session.Counters
 
 	callbacksByCallID    map[uint64]func(*calloutResult) // the function that receives each callout's result, by call id
 	suspendedBySlot      map[uint32]*suspendedSession    // the state of each suspended session, by slot
@@ -98,10 +96,10 @@ type finishedCallout struct {
 	calloutResult
 }
 
-func (s *calloutState) init(w *Worker, sessions *sessionTable, calls *dealer.Calls, stats *Stats, l *Limits) {
+func (s *calloutState) init(w *Worker, sessions *session.Table, stats *session.Counters, l *session.Limits) {
 	s.worker = w
 	s.sessions = sessions
-	s.calls = calls
+
 	s.stats = stats
 
 	s.callbacksByCallID = map[uint64]func(*calloutResult){}
@@ -112,7 +110,7 @@ func (s *calloutState) init(w *Worker, sessions *sessionTable, calls *dealer.Cal
 
 func (s *calloutState) addSuspension(slot uint32, x *suspendedSession, reason crossing.Wait) {
 	s.suspendedBySlot[slot] = x
-	s.sessions.sessions[slot].isSuspended = true
+	s.sessions.BySlot[slot].IsSuspended = true
 	s.worker.inboxes.open(slot, reason)
 	s.worker.inboxes.updateReading(slot)
 }
@@ -121,7 +119,7 @@ func (s *calloutState) addSuspension(slot uint32, x *suspendedSession, reason cr
 func (s *calloutState) removeSuspension(slot uint32, x *suspendedSession) {
 	delete(s.suspendedBySlot, slot)
 	s.pools.charge(x, -x.chargedCallouts, -x.chargedBytes)
-	s.sessions.sessions[slot].isSuspended = false
+	s.sessions.BySlot[slot].IsSuspended = false
 	s.worker.inboxes.bySlot[slot].awaitsAuthorizer = false
 	s.worker.inboxes.updateReading(slot)
 }
@@ -140,12 +138,12 @@ func (s *calloutState) chargeBytes(x *suspendedSession, bytes int) { s.pools.cha
 func (s *calloutState) start(slot uint32, call callout, callback func(*calloutResult)) *suspendedSession {
 	msg, receivedAt := s.currentMessage()
 	x := &suspendedSession{
-		conn:             s.sessions.receivers[slot].conn,
-		isLogin:          s.sessions.sessions[slot].state == stateOpening,
+		conn:             s.sessions.Receivers[slot].Conn,
+		isLogin:          s.sessions.BySlot[slot].State == session.StateOpening,
 		receivedAt:       receivedAt,
 		reloadGeneration: s.worker.authorization.reloadRecheck.reloadGeneration,
 	}
-	x.chargedTo = s.sessions.sessions[slot].poolOwner()
+	x.chargedTo = s.sessions.BySlot[slot].PoolOwner()
 
 	reason := crossing.ForAuthorizer
 	if x.isLogin {
@@ -184,14 +182,12 @@ func (s *calloutState) send(call callout, x *calloutHandle, callback func(*callo
 	}
 
 	s.lastRequestID++
-	c, _ := s.calls.Open(dealer.Slot(s.internalSession(realm)), s.lastRequestID)
+	id := s.worker.dealer.OpenCallout(s.internalSession(realm), s.lastRequestID, call.timeout, call.isForPage)
 	if x != nil {
-		x.calloutCallID = c.ID
+		x.calloutCallID = id
 	}
-	s.callbacksByCallID[c.ID] = callback
-	c.Timeout = int64(call.timeout)
-	c.PrefersLocal = call.isForPage
-	s.routeCallout(c, call)
+	s.callbacksByCallID[id] = callback
+	s.worker.dealer.RouteCallout(id, call.procedure, call.args)
 }
 
 // internalSession returns the slot of the session that makes the router's calls in a realm, and
@@ -205,23 +201,11 @@ func (s *calloutState) internalSession(realm *route.Realm) uint32 {
 	return slot
 }
 
-// fail ends a callout that gets no response. Its call record may already be closed.
-func (s *calloutState) fail(call uint64, reason string) {
-	s.finish(call, calloutResult{failureReason: reason})
-}
-
 func (s *calloutState) finish(call uint64, r calloutResult) {
 	if callback := s.callbacksByCallID[call]; callback != nil {
 		delete(s.callbacksByCallID, call)
 		s.finishedCallouts = append(s.finishedCallouts, finishedCallout{callback, r})
 	}
-}
-
-// onReply handles the RESULT or ERROR of a callout.
-func (s *calloutState) onReply(c *dealer.Call, f *wire.Frame) {
-	id := c.ID
-	s.calls.Close(c)
-	s.finish(id, readCalloutResult(f))
 }
 
 // exceptionText returns the message of the callee's exception, quoted for the log. It returns ""
@@ -300,59 +284,28 @@ func (s *calloutState) cancelSuspension(slot uint32) {
 	}
 	s.removeSuspension(slot, x)
 
-	s.httpCalls.cancel(x.httpCallToken)
+	s.worker.dealer.CancelHTTPCall(x.httpCallToken)
 	x.httpCallToken = 0
-	if c := s.calls.FindByID(x.calloutCallID); c != nil && s.callbacksByCallID[x.calloutCallID] != nil {
+	if s.worker.dealer.IsCallPending(x.calloutCallID) && s.callbacksByCallID[x.calloutCallID] != nil {
 		delete(s.callbacksByCallID, x.calloutCallID)
-		s.cancelCall(c)
+		s.worker.dealer.CancelCallout(x.calloutCallID)
 	}
-}
-
-// isCallout reports whether the router itself made the call.
-func (w *Worker) isCallout(c *dealer.Call) bool {
-	return w.sessions.sessions[c.Caller].state == stateInternal
 }
 
 // currentMessage returns the client message that is being handled, if any, and when it arrived.
 func (s *calloutState) currentMessage() (encoded []byte, receivedAt int64) {
-	return s.worker.currentInput.encodedMessage, s.worker.currentInput.receivedAt
+	return s.worker.core.CurrentInput.EncodedMessage, s.worker.core.CurrentInput.ReceivedAt
 }
 
 func (s *calloutState) openInternalSession(realm *route.Realm) uint32 {
 	w := s.worker
-	slot := w.sessions.allocateSlot()
-	w.sessions.sessions[slot] = session{
-		id:    w.newSessionID(),
-		realm: realm,
-		role:  w.authorization.quotaOf(realm, realm.DefaultRole(), false),
-		state: stateInternal,
+	slot := w.core.Sessions.AllocateSlot()
+	w.core.Sessions.BySlot[slot] = session.Session{
+		ID:    w.core.NewSessionID(),
+		Realm: realm,
+		Role:  w.authorization.quotaOf(realm, realm.DefaultRole(), false),
+		State: session.StateInternal,
 	}
-	w.sessions.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessageBytes: route.MaxQueryBytes}
+	w.core.Sessions.Receivers[slot] = session.Receiver{Serializer: wamp.MsgPack, MaxMessageBytes: route.MaxQueryBytes}
 	return slot
-}
-
-// routeCallout starts the timeout of the call c, and sends it to a callee.
-func (s *calloutState) routeCallout(c *dealer.Call, call callout) {
-	w := s.worker
-	w.outgoingCalls.Touch(c, w.now)
-
-	f := &w.scratch.requestFrame
-	*f = wire.Frame{Tried: f.Tried[:0], Filter: f.Filter}
-	f.Kind = wire.Invoke
-	f.Call = c.ID
-	f.Worker = uint8(w.config.Index)
-	f.Realm = wamp.UnsafeBytes(call.realm.Name)
-	f.URI = wamp.UnsafeBytes(call.procedure)
-	f.From.Session = w.sessions.sessions[c.Caller].id
-	f.Serializer = wamp.MsgPack
-	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, call.args, nil)
-
-	w.routeCall(c, f, nil, wire.RefusedCalleeGone)
-}
-
-// cancelCall closes the call's record, and interrupts its callee.
-func (s *calloutState) cancelCall(c *dealer.Call) {
-	closedCall := *c
-	s.worker.outgoingCalls.Close(c)
-	s.worker.sendCancelToCallee(&closedCall, wamp.CancelKillNoWait)
 }

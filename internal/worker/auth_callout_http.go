@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"kleeblatt/dealer"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -35,17 +36,17 @@ func (s *calloutState) sendOverHTTP(
 	}
 	_, call.Payload = codec.AppendPayload(nil, wamp.MsgPack, c.args, nil)
 
-	token := s.httpCalls.start(pendingHTTPCall{call: call, onResponse: func(response *route.HTTPResponse) {
+	token := s.worker.dealer.StartHTTPCallout(call, func(response *route.HTTPResponse) {
 		if x != nil && x.httpCallToken == 0 { // the session has ended
 			return
 		}
 
 		result := calloutResult{failureReason: response.FailureCause}
 		if response.FailureText == "" {
-			result = readCalloutResult(frameOfHTTPResponse(response))
+			result = readCalloutResult(dealer.FrameOfHTTPResponse(response))
 		}
 		s.finishedCallouts = append(s.finishedCallouts, finishedCallout{callback, result})
-	}})
+	})
 	if x != nil {
 		x.httpCallToken = token
 	}
@@ -59,7 +60,7 @@ func validateCalloutResponse(purpose route.CallPurpose, response *route.HTTPResp
 		return "it returned the error " + uri
 	}
 
-	result := readCalloutResult(frameOfHTTPResponse(response))
+	result := readCalloutResult(dealer.FrameOfHTTPResponse(response))
 	if result.failureReason != "" {
 		return result.failureReason
 	}

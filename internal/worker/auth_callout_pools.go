@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 )
 
 const (
@@ -37,9 +38,10 @@ func newCountAndBytesPools(count, bytes int64) countAndBytesPools {
 }
 
 // newCalloutPools returns the callout pools of a worker. On a node with little memory, the limit
-// for stored messages shrinks with Limits.QueueBytes, but not below the maximum message size.
-func newCalloutPools(l *Limits) calloutPools {
-	bytes := int64(max(l.queueBytes(maxSuspendedMessageBytes), l.MessageBytes))
+// for stored messages shrinks with session.Limits.QueueBytes, but not below the maximum message
+// size.
+func newCalloutPools(l *session.Limits) calloutPools {
+	bytes := int64(max(l.QueueSize(maxSuspendedMessageBytes), l.MessageBytes))
 	return calloutPools{
 		allCallouts:   newCountAndBytesPools(maxCallouts, bytes),
 		loginCallouts: newCountAndBytesPools(maxCallouts/loginShareDivisor, bytes/loginShareDivisor),
@@ -85,14 +87,4 @@ func (s *calloutState) admit(x *suspendedSession, bytes int) bool {
 	}
 	s.pools.charge(x, 1, 0)
 	return true
-}
-
-// poolOwner returns the realm and user that are charged for the session's use of a worker's pools.
-// Until WELCOME, that is only the realm.
-func (s *session) poolOwner() reserve.Owner {
-	o := s.realm.PoolOwner()
-	if s.authSource != route.AuthAnonymous {
-		o.User = s.authID
-	}
-	return o
 }

@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -14,7 +15,7 @@ import (
 
 // Pending logins, however many, leave auth callout capacity for established sessions.
 func TestLoginsLeaveCalloutCapacityForSessions(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{Invocations: 3 * worker.MaxCallouts})
+	c := routertest.New(t, 1, 1, 0, session.Limits{Invocations: 3 * worker.MaxCallouts})
 	z := c.Connect("z", 0, 0, wamp.JSON, 0)
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(z, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`,
@@ -39,7 +40,7 @@ func TestLoginsLeaveCalloutCapacityForSessions(t *testing.T) {
 // An authorizer response that arrives after a reload is discarded, and the current authorizer is
 // called instead.
 func TestReloadDiscardsAuthorizerResponsesInFlight(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	z := c.Connect("z", 0, 0, wamp.JSON, 0)
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(z, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`,

@@ -9,16 +9,16 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // crossbarAuthenticator returns a cluster whose realm shop is like Crossbar, and the session of its
 // authenticator.
 func crossbarAuthenticator(t *testing.T) (*routertest.Cluster, *routertest.Client) {
 	t.Helper()
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	settings, err := auth.NewRealm(auth.RealmConfig{
 		Name: "shop", LikeCrossbar: true, Users: []auth.User{{AuthID: "service", Role: "backend", Ticket: "t"}},
 		Authenticators: []*auth.Authenticator{{Procedure: "who", Methods: []string{auth.MethodTicket}}},

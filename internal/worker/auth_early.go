@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 )
 
@@ -40,24 +41,24 @@ type earlyDecisions struct {
 func (e *earlyDecisions) request(b *inbox) (wantsMore bool) {
 	w := e.worker
 	z := &e.worker.authorization
-	s := &w.sessions.sessions[b.slot]
+	s := &w.core.Sessions.BySlot[b.slot]
 
 	for i, m := range b.messages[:min(len(b.messages), maxEarlyDecisionsPerSession)] {
 		p := m.permission
-		if m.kind != queuedSubscribe || p.uri == "" {
+		if m.kind != queuedSubscribe || p.URI == "" {
 			return false
 		}
 
 		key := z.authorizerKeyOf(b.slot, p)
 		switch {
-		case m.early != nil, z.cache.decision(w.now, &key) != nil:
+		case m.early != nil, z.cache.decision(w.core.Now, &key) != nil:
 			continue
-		case !z.verdictOf(b.slot, p.action, p.match, p.uri).Silent, !s.defersToAuthorizer(p),
-			w.isAlwaysPermitted(p.action, p.match, wamp.UnsafeBytes(p.uri)):
+		case !z.verdictOf(b.slot, p.Action, p.Match, p.URI).Silent, !s.DefersToAuthorizer(p),
+			w.isAlwaysPermitted(p.Action, p.Match, wamp.UnsafeBytes(p.URI)):
 			continue
 		case p == b.waiting.permission, slices.ContainsFunc(b.messages[:i], m.isBeingDecidedFor):
 			continue // that decision may be cacheable
-		case !e.trySend(b.slot, m, key, s.role.Authorizer):
+		case !e.trySend(b.slot, m, key, s.Role.Authorizer):
 			return false
 		}
 	}
@@ -76,7 +77,8 @@ func (e *earlyDecisions) trySend(
 	authorizer *route.Authorizer,
 ) bool {
 	w := e.worker
-	call, readResult := w.authorization.authorizerCall(slot, key.claims, m.permission, matchOption(m.permission.match))
+	call, readResult := w.authorization.authorizerCall(slot, key.claims, m.permission,
+		session.MatchOption(m.permission.Match))
 	entry := call.httpProcedure()
 	if entry == nil || e.countByEntry[entry.HTTPProcedureKey] >= maxEarlyDecisionsPerEntry {
 		return false
@@ -93,7 +95,7 @@ func (e *earlyDecisions) trySend(
 			d, isCacheable := readResult(r)
 			early.result = &d
 			if isCacheable {
-				w.authorization.cache.store(w.now, key, authorizer, d)
+				w.authorization.cache.store(w.core.Now, key, authorizer, d)
 			}
 			w.inboxes.updateReading(slot)
 		}
@@ -158,7 +160,7 @@ func (e *earlyDecisions) detach(m *queuedMessage) *earlyDecision {
 // drop forgets the early decision of a message, and cancels its call.
 func (e *earlyDecisions) drop(m *queuedMessage) {
 	if m.early != nil {
-		e.worker.callouts.httpCalls.cancel(e.detach(m).handle.httpCallToken)
+		e.worker.dealer.CancelHTTPCall(e.detach(m).handle.httpCallToken)
 	}
 }
 

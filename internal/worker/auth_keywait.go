@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/crossing"
 	"kleeblatt/internal/wamp"
 )
@@ -27,45 +28,52 @@ type issuerKeyWait struct {
 
 func (w *Worker) awaitIssuerKey(slot uint32, login pendingLogin, k *auth.KeyWait) {
 	x := &suspendedSession{
-		conn:             w.sessions.receivers[slot].conn,
+		conn:             w.core.Sessions.Receivers[slot].Conn,
 		isLogin:          true,
 		reloadGeneration: w.authorization.reloadRecheck.reloadGeneration,
 	}
-	x.chargedTo = w.sessions.sessions[slot].poolOwner()
+	x.chargedTo = w.core.Sessions.BySlot[slot].PoolOwner()
 	if !w.callouts.admit(x, k.Bytes) {
-		w.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
+		w.core.AbortSession(slot, wamp.ErrUnavailable, calloutsFullText)
 		return
 	}
 
 	w.callouts.addSuspension(slot, x, crossing.ForLogin)
 	w.callouts.chargeBytes(x, k.Bytes)
 
-	w.logins.keyWaits[slot] = &issuerKeyWait{k, login, x, w.now + int64(min(maxIssuerKeyWait, w.limits.HelloTimeout/2))}
-	w.timers.add(timer{dueAt: w.now + issuerKeyPollInterval, kind: issuerKeyPollTimer, slot: slot, key: uint64(x.conn)})
+	w.logins.keyWaits[slot] = &issuerKeyWait{
+		k, login, x, w.core.Now + int64(min(maxIssuerKeyWait, w.core.Limits.HelloTimeout/2)),
+	}
+	w.core.Timers.Add(session.Timer{
+		DueAt: w.core.Now + issuerKeyPollInterval,
+		Kind:  session.IssuerKeyPollTimer,
+		Slot:  slot,
+		Key:   uint64(x.conn),
+	})
 }
 
-func (w *Worker) onIssuerKeyTimer(t timer) {
+func (w *Worker) onIssuerKeyTimer(t session.Timer) {
 	// If the configuration was reloaded, this aborts the login, so the old configuration cannot
 	// accept the token.
-	w.applyReload(t.slot)
-	k := w.logins.keyWaits[t.slot]
+	w.applyReload(t.Slot)
+	k := w.logins.keyWaits[t.Slot]
 	if k == nil {
 		return
 	}
 
 	o, done := k.Poll()
-	if !done && w.now < k.deadline {
-		t.dueAt = w.now + issuerKeyPollInterval
-		w.timers.add(t)
+	if !done && w.core.Now < k.deadline {
+		t.DueAt = w.core.Now + issuerKeyPollInterval
+		w.core.Timers.Add(t)
 		return
 	}
 	if !done {
 		o = k.Failed()
 	}
 
-	delete(w.logins.keyWaits, t.slot)
-	if w.callouts.endSuspension(t.slot, k.suspension) {
-		w.applyAuthOutcome(t.slot, k.login, o)
-		w.inboxes.advance(t.slot)
+	delete(w.logins.keyWaits, t.Slot)
+	if w.callouts.endSuspension(t.Slot, k.suspension) {
+		w.applyAuthOutcome(t.Slot, k.login, o)
+		w.inboxes.advance(t.Slot)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -27,7 +28,7 @@ type rotatingIssuer struct {
 }
 
 func newRotatingIssuer(t *testing.T) *rotatingIssuer {
-	i := &rotatingIssuer{Cluster: routertest.New(t, 1, 1, 0, worker.Limits{}), state: auth.RefreshPending}
+	i := &rotatingIssuer{Cluster: routertest.New(t, 1, 1, 0, session.Limits{}), state: auth.RefreshPending}
 	i.key = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	rules := &auth.TokenRules{Issuer: "i", Lifetime: time.Hour, AuthIDClaim: "sub", Roles: []string{"customer"}}
 	realm, err := auth.NewRealm(auth.RealmConfig{Name: "r", Anonymous: true, TokenIssuers: auth.Issuers{{

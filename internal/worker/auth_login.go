@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -32,15 +33,15 @@ type loginState struct {
 	channels             connectionDetailsTable
 	keyWaits             map[uint32]*issuerKeyWait // the logins that wait for an issuer's keys, by slot
 	// limits the log messages about unusable responses of authenticators
-	badResponseLogLimiter logLimiter
-	exceptionLogLimiter   logLimiter // limits the log messages about their exceptions
-	renewalLogLimiter     logLimiter // limits the log messages about refused token renewals
+	badResponseLogLimiter session.LogLimiter
+	exceptionLogLimiter   session.LogLimiter // limits the log messages about their exceptions
+	renewalLogLimiter     session.LogLimiter // limits the log messages about refused token renewals
 
 	brokerFeatures, dealerFeatures []string // the features that WELCOME announces; never modified
 }
 
-func (l *loginState) init(limits *Limits) {
-	l.channels.maxLargeBytes = limits.queueBytes(maxLargeHeaderBytes)
+func (l *loginState) init(limits *session.Limits) {
+	l.channels.maxLargeBytes = limits.QueueSize(maxLargeHeaderBytes)
 	l.awaitingAuthenticate = map[uint32]pendingLogin{}
 	l.channels.pendingLoginsBySlot = map[uint32]*auth.Channel{}
 	l.keyWaits = map[uint32]*issuerKeyWait{}
@@ -59,12 +60,12 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	x := pendingLogin{
 		realm:            realm,
 		roles:            h.Roles,
-		helloAt:          w.now,
+		helloAt:          w.core.Now,
 		reloadGeneration: w.authorization.reloadRecheck.reloadGeneration,
 	}
 	if realm.Name == "" {
-		x.strictViolation = w.currentInput.parser.CheckStrict(wamp.Hello)
-		x.strictDrainWithoutGoodbye = w.config.DrainClose.appliesToClient(true, h)
+		x.strictViolation = w.core.CurrentInput.Parser.CheckStrict(wamp.Hello)
+		x.strictDrainWithoutGoodbye = w.core.Config.DrainClose.AppliesToClient(true, h)
 	}
 	if !realm.LikeCrossbar {
 		w.logins.channels.dropHeaders(slot)
@@ -72,13 +73,14 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 
 	a := auth.Attempt{
 		Realm: realm.Name, AuthID: string(h.AuthID), AuthRole: string(h.AuthRole),
-		Session: w.newSessionID(), Millis: w.config.Epoch + w.now/1e6, Channel: w.logins.channels.get(slot),
+		Session: w.core.NewSessionID(), Millis: w.core.Config.Epoch + w.core.Now/1e6,
+		Channel: w.logins.channels.get(slot),
 	}
 
-	s := &w.sessions.sessions[slot] // the realm and authid are set now, so that a failed login can be logged
-	s.realm = realm
-	s.authID = a.AuthID
-	w.sessions.inProcess.set(slot, a.IsInProcess)
+	s := &w.core.Sessions.BySlot[slot] // the realm and authid are set now, so that a failed login can be logged
+	s.Realm = realm
+	s.AuthID = a.AuthID
+	w.core.Sessions.InProcess.Set(slot, a.IsInProcess)
 	for _, m := range h.AuthMethods {
 		a.Methods = append(a.Methods, string(m))
 	}
@@ -92,9 +94,9 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	r := realm.CurrentAuth().On(a.Listener)
 	if r.AsksAnybody() {
 		var reason string
-		a.Given, reason = w.encodeExtraForAuthenticator(w.sessions.receivers[slot].serializer, h.AuthExtra)
+		a.Given, reason = w.encodeExtraForAuthenticator(w.core.Sessions.Receivers[slot].Serializer, h.AuthExtra)
 		if reason != "" {
-			w.abortSession(slot, wamp.ErrAuthenticationFailed, reason)
+			w.core.AbortSession(slot, wamp.ErrAuthenticationFailed, reason)
 			return
 		}
 	}
@@ -102,7 +104,7 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	x.sessionID = a.Session
 	x.login = a.Login()
 	if realm.LikeCrossbar {
-		s := w.sessions.receivers[slot].serializer
+		s := w.core.Sessions.Receivers[slot].Serializer
 		x.extraDetails = encodeCrossbarDetails(&a.Channel, s, w.encodePublicAuthExtra(s, h.AuthExtra))
 	}
 
@@ -125,10 +127,10 @@ func (w *Worker) onAuthenticate(slot uint32, x pendingLogin, m *codec.Message) {
 // authenticator or an issuer's keys.
 func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 	if o.Assignment != nil {
-		o = x.enterAssignedRealm(o.Assignment, w.config.Realms, w.logins.channels.listenerOf(slot))
-		w.sessions.sessions[slot].realm = x.realm
+		o = x.enterAssignedRealm(o.Assignment, w.core.Config.Realms, w.logins.channels.listenerOf(slot))
+		w.core.Sessions.BySlot[slot].Realm = x.realm
 		if x.realm.Strict {
-			w.sessions.receivers[slot].drainWithoutGoodbye = x.strictDrainWithoutGoodbye
+			w.core.Sessions.Receivers[slot].DrainWithoutGoodbye = x.strictDrainWithoutGoodbye
 		}
 	}
 
@@ -138,12 +140,13 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 	}
 
 	isFromProgram := w.logins.channels.listenerOf(slot) == auth.ProgramListener
-	needsNoProof := isRelay || isFromProgram || (o.Principal != nil && authSourceOf(o.Principal) == route.AuthAnonymous)
+	needsNoProof := isRelay || isFromProgram ||
+		(o.Principal != nil && session.AuthSourceOf(o.Principal) == route.AuthAnonymous)
 	switch {
-	case !needsNoProof && !w.config.Throttle.Admit(x.login, o.Failure()):
-		w.abortSession(slot, auth.ThrottledRefusal.URI, auth.ThrottledRefusal.Text)
+	case !needsNoProof && !w.core.Config.Throttle.Admit(x.login, o.Failure()):
+		w.core.AbortSession(slot, auth.ThrottledRefusal.URI, auth.ThrottledRefusal.Text)
 	case o.Principal != nil && x.realm.Strict && x.strictViolation != nil:
-		w.abortForViolation(slot, x.strictViolation.Error())
+		w.core.AbortForViolation(slot, x.strictViolation.Error())
 	case o.Principal != nil:
 		o.Principal.RecordCertificate(new(w.logins.channels.get(slot)))
 		w.openSessionAndWelcome(slot, &x, o.Principal, &o.Welcome)
@@ -154,15 +157,21 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 	case o.Exchange != nil:
 		x.Exchange = o.Exchange
 		w.logins.awaitingAuthenticate[slot] = x
-		at := len(w.arena)
-		w.arena = codec.AppendChallenge(w.arena, w.sessions.receivers[slot].serializer, x.Method, x.challengeFields())
-		w.send(slot, at, true)
+		at := len(w.core.Arena)
+		w.core.Arena = codec.AppendChallenge(w.core.Arena, w.core.Sessions.Receivers[slot].Serializer, x.Method,
+			x.challengeFields())
+		w.core.Send(slot, at, true)
 	default:
-		w.stats.Denied++
+		w.core.Stats.Denied++
 		if o.Cause != "" {
-			w.setEndReason(End{Cause: EndByRouter, Reason: o.Refusal.URI, Text: o.Cause, Untold: true})
+			w.core.SetEndReason(session.End{
+				Cause:  session.EndByRouter,
+				Reason: o.Refusal.URI,
+				Text:   o.Cause,
+				Untold: true,
+			})
 		}
-		w.abortSession(slot, o.Refusal.URI, o.Refusal.Text)
+		w.core.AbortSession(slot, o.Refusal.URI, o.Refusal.Text)
 	}
 }
 
@@ -170,7 +179,7 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 // authenticator returned.
 func (l *pendingLogin) enterAssignedRealm(a *auth.RealmAssignment, realms *route.Realms, listener string) auth.Outcome {
 	name := wamp.UnsafeBytes(a.Realm)
-	if !validURI(name, wamp.Exact, false) {
+	if !session.ValidURI(name, wamp.Exact, false) {
 		return a.Complete(nil)
 	}
 
@@ -190,8 +199,9 @@ func (l *pendingLogin) enterAssignedRealm(a *auth.RealmAssignment, realms *route
 // false.
 func (w *Worker) parseAuthExtra(slot uint32, t wamp.MessageType, dict []byte) (auth.Extra, bool) {
 	var x codec.AuthExtra
-	if err := w.currentInput.parser.ParseAuthExtra(w.sessions.receivers[slot].serializer, t, dict, &x); err != nil {
-		w.abortForViolation(slot, err.Error())
+	if err := w.core.CurrentInput.Parser.ParseAuthExtra(w.core.Sessions.Receivers[slot].Serializer, t, dict, &x); err !=
+		nil {
+		w.core.AbortForViolation(slot, err.Error())
 		return auth.Extra{}, false
 	}
 	return auth.Extra{

@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -34,7 +35,7 @@ func getsRemoteEvent(c *routertest.Cluster, subscriber *routertest.Client) bool 
 }
 
 func TestQuarantineCoversNewSessionsUntilItsOwnSweep(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	n := c.Nodes[0]
 	n.Reload(realmWith(allowing("hr.")))
 	first := beginQuarantine(n)
@@ -49,7 +50,7 @@ func TestQuarantineCoversNewSessionsUntilItsOwnSweep(t *testing.T) {
 }
 
 func TestQuarantineSparesOpenRealms(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := joined(c, revocable, `[32,1,{},"hr.pay"]`)
 	beginQuarantine(c.Nodes[0])
 	if !getsRemoteEvent(c, a) {
@@ -60,7 +61,7 @@ func TestQuarantineSparesOpenRealms(t *testing.T) {
 // A peer publishes the testament of an open session during a partition. That session would never
 // get it, so the quarantine has not cost it an event.
 func TestQuarantineDoesNotCountOwnTestamentAsMissed(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	n := c.Nodes[0]
 	n.Reload(realmWith(allowing("hr.")))
 	owner := c.Connect("owner", 0, 0, wamp.JSON, 0)
@@ -86,7 +87,7 @@ func TestQuarantineDoesNotCountOwnTestamentAsMissed(t *testing.T) {
 func TestQuarantineEndsOnlyCallsOfRestrictedSessions(t *testing.T) {
 	for _, isRestricted := range []bool{false, true} {
 		for index := range 2 { // the node of the caller, and that of the callee
-			c := routertest.New(t, 2, 1, 0, worker.Limits{})
+			c := routertest.New(t, 2, 1, 0, session.Limits{})
 			n := c.Nodes[index]
 			if isRestricted {
 				n.Reload(realmWith(allowing("hr.")))
@@ -110,7 +111,7 @@ func TestQuarantineEndsOnlyCallsOfRestrictedSessions(t *testing.T) {
 }
 
 func TestOutdatedDecisionEndsNoQuarantine(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	n, role := c.Nodes[0], allowing("auth.")
 	role.Authorizer = &route.Authorizer{Procedure: "auth.may"}
 	n.Reload(realmWith(role))
@@ -130,7 +131,7 @@ func TestOutdatedDecisionEndsNoQuarantine(t *testing.T) {
 }
 
 func TestRetainedEventsWaitForAnAnnouncedQuarantine(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	n := c.Nodes[0]
 	n.Reload(realmWith(allowing("hr.")))
 	joined(c, revocable, `[16,1,{"retain":true},"hr.pay",["secret"]]`)
@@ -150,7 +151,7 @@ func TestSessionThatMayHaveOutlivedItsRevocationEnds(t *testing.T) {
 		sessionAge, forgottenFor time.Duration
 		ends                     bool
 	}{{time.Hour, time.Minute, false}, {time.Minute, time.Hour, false}, {time.Hour, time.Hour, true}} {
-		c := routertest.New(t, 1, 1, 0, worker.Limits{})
+		c := routertest.New(t, 1, 1, 0, session.Limits{})
 		authenticator := joined(c, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`, `[64,1,{},"com.auth.who"]`)
 		a := joined(c, `[1,"dyn",{"roles":{"caller":{}},"authid":"anna","authmethods":["ticket"]}]`, `[5,"t0k",{}]`)
 		c.SendAndSettle(authenticator, `[70,1,{},[{"role":"guest"}]]`)

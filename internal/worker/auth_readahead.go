@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 )
 
 // While a session waits for its authorizer, the worker reads ahead into its inbox for three
@@ -43,7 +44,7 @@ func (ib *inboxes) onWait(slot uint32, x *suspendedSession, request queuedMessag
 	b := ib.bySlot[slot]
 	if !b.hasStallTimer {
 		b.hasStallTimer = true
-		ib.setTimer(authorizerStallTimer, slot, since+authorizerStallTime)
+		ib.setTimer(session.AuthorizerStallTimer, slot, since+authorizerStallTime)
 	}
 
 	b.awaitsAuthorizer = true
@@ -53,7 +54,7 @@ func (ib *inboxes) onWait(slot uint32, x *suspendedSession, request queuedMessag
 	// A callee may depend on the order of its calls, or limit their concurrency. In a Crossbar
 	// realm it also gets the options.
 	b.requestsEarly = request.kind == queuedSubscribe && x.httpCallToken != 0 &&
-		!ib.session(slot).realm.LikeCrossbar && !b.lastCallFailed
+		!ib.session(slot).Realm.LikeCrossbar && !b.lastCallFailed
 	ib.updateReading(slot)
 }
 
@@ -62,14 +63,14 @@ func (ib *inboxes) onDecision(slot uint32, d *authorizerResult) {
 	b := ib.bySlot[slot]
 	b.lastCallFailed = d.hasFailed
 	if !d.hasFailed {
-		b.givesUpAt = ib.worker.now + closedSessionTimeout
+		b.givesUpAt = ib.worker.core.Now + closedSessionTimeout
 	}
 }
 
 // hasGivenUp reports whether a session's requests fail without a call of the authorizer.
 func (ib *inboxes) hasGivenUp(slot uint32) bool {
 	b := ib.bySlot[slot]
-	return b.postponedClose != nil && ib.worker.now >= b.givesUpAt
+	return b.postponedClose != nil && ib.worker.core.Now >= b.givesUpAt
 }
 
 // wantsMoreForAuthorizer requests early decisions, and reports whether reading ahead is of use.
@@ -78,12 +79,12 @@ func (ib *inboxes) wantsMoreForAuthorizer(b *inbox) bool {
 		return false
 	}
 
-	isCallee := ib.session(b.slot).registrationCount > 0
+	isCallee := ib.session(b.slot).RegistrationCount > 0
 	return (b.requestsEarly && ib.early.request(b)) || b.letsRenewalsPass || ib.isStalled(b) || isCallee
 }
 
 func (ib *inboxes) isStalled(b *inbox) bool {
-	return ib.worker.now-b.waitingSince >= authorizerStallTime
+	return ib.worker.core.Now-b.waitingSince >= authorizerStallTime
 }
 
 // onStallTimer runs at least every authorizerStallTime, until it finds that the session no longer
@@ -95,16 +96,16 @@ func (ib *inboxes) onStallTimer(slot uint32) {
 	switch {
 	case b == nil:
 		return
-	case !ib.session(slot).isQueuing():
+	case !ib.session(slot).IsQueuing():
 		ib.drop(slot)
 		return
 	case ib.isStalled(b):
-		ib.setTimer(authorizerStallTimer, slot, w.now+authorizerStallTime)
+		ib.setTimer(session.AuthorizerStallTimer, slot, w.core.Now+authorizerStallTime)
 	default:
-		ib.setTimer(authorizerStallTimer, slot, b.waitingSince+authorizerStallTime)
+		ib.setTimer(session.AuthorizerStallTimer, slot, b.waitingSince+authorizerStallTime)
 	}
 
-	b.letsRenewalsPass = ib.session(slot).authSource == route.AuthToken
+	b.letsRenewalsPass = ib.session(slot).AuthSource == route.AuthToken
 	ib.schedulePongs(b)
 	ib.overtake(b, false)
 	ib.updateReading(slot)
@@ -113,7 +114,7 @@ func (ib *inboxes) onStallTimer(slot uint32) {
 func (ib *inboxes) schedulePongs(b *inbox) {
 	if b.awaitsAuthorizer && ib.isStalled(b) && !b.hasPongTimer {
 		b.hasPongTimer = true
-		ib.setTimer(pongTimer, b.slot, ib.worker.now+pongDelay)
+		ib.setTimer(session.PongTimer, b.slot, ib.worker.core.Now+pongDelay)
 	}
 }
 
@@ -121,8 +122,8 @@ func (ib *inboxes) onPongTimer(slot uint32) {
 	ib.worker.applyReload(slot)
 	if b := ib.bySlot[slot]; b != nil {
 		b.hasPongTimer = false
-		_, isPingIDTaken := ib.worker.topicOf(pingSubscriptionID)
-		_, isHeartbeatIDTaken := ib.worker.topicOf(heartbeatSubscriptionID)
+		isPingIDTaken := ib.worker.broker.HasSubscription(session.PingSubscriptionID)
+		isHeartbeatIDTaken := ib.worker.broker.HasSubscription(session.HeartbeatSubscriptionID)
 		ib.overtake(b, ib.isStalled(b) && ib.hasCapacity(b) && !isPingIDTaken && !isHeartbeatIDTaken)
 	}
 }
@@ -147,7 +148,7 @@ func (ib *inboxes) overtake(b *inbox, pingsPass bool) {
 		renewalsPass = renewalsPass && m.kind != queuedRenewal
 	}
 
-	if !ib.session(b.slot).realm.Strict {
+	if !ib.session(b.slot).Realm.Strict {
 		b.passableCount = 0
 		b.messages = slices.DeleteFunc(b.messages, func(m *queuedMessage) bool {
 			if m.kind == queuedHandled {
@@ -178,9 +179,9 @@ func (ib *inboxes) onRenewal(slot uint32) {
 }
 
 // discardEarlyDecisions drops the early decisions about the selected users.
-func (ib *inboxes) discardEarlyDecisions(selects func(sessionUser) bool) {
+func (ib *inboxes) discardEarlyDecisions(selects func(session.User) bool) {
 	ib.forEach(func(slot uint32) {
-		if s := ib.session(slot); s.state == stateOpen && selects(s.user()) {
+		if s := ib.session(slot); s.State == session.StateOpen && selects(s.User()) {
 			ib.early.discard(ib.bySlot[slot])
 		}
 	})

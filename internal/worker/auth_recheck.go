@@ -3,6 +3,8 @@ package worker
 import (
 	"slices"
 	"time"
+
+	"kleeblatt/internal/session"
 )
 
 // A recheck authorizes again what a session holds or has pending, and ends whatever is denied. The
@@ -14,7 +16,7 @@ import (
 //     of the pass is newer than the call, and so is every decision that allows a later request.
 //   - A token renewal starts a background pass over the grants that the authorizer has made. So
 //     does the node's return from an absence in which stored rechecks may have expired.
-//   - A quarantine starts a background pass over the grants that it covers (auth_quarantine.go).
+//   - A quarantine starts a background pass over the grants that it covers (auth_quarantine_sweep.go).
 //
 // Only an explicit denial revokes a grant. If the authorizer fails, the grant stays, and a
 // background pass retries it.
@@ -58,9 +60,9 @@ const (
 // grantRechecks runs the rechecks of a worker's sessions.
 type grantRechecks struct {
 	worker     *Worker
-	sessions   *sessionTable // the worker's sessions, which grantRechecks only reads
+	sessions   *session.Table // the worker's sessions, which grantRechecks only reads
 	records    *grantRecords
-	quarantine *quarantine
+	quarantine *session.Quarantine
 
 	bySlot        map[uint32]*sessionRechecks // the sessions with a pass or a pending retry
 	queuesByRealm map[string]*recheckQueue    // the realms with a pass or a call in flight
@@ -68,8 +70,8 @@ type grantRechecks struct {
 	// the calls of kleeblatt.user.recheck that may be unreported, oldest first
 	requests []*recheckRequest
 
-	grantsInStep   int             // the grants that were handled since the last recheckStepTimer
-	deferredQueues []*recheckQueue // the queues that wait for a recheckStepTimer
+	grantsInStep   int             // the grants that were handled since the last session.RecheckStepTimer
+	deferredQueues []*recheckQueue // the queues that wait for a session.RecheckStepTimer
 }
 
 // recheckRequest is a worker's part of one call of kleeblatt.user.recheck.
@@ -90,7 +92,7 @@ type sessionRechecks struct {
 
 	// The next background pass covers failedGrants and quarantined grants, and after a renewal also
 	// all grants of the authorizer.
-	failedGrants map[grant]struct{}
+	failedGrants map[session.Grant]struct{}
 	wasRenewed   bool
 	retryAt      int64 // when the failed grants are retried; 0 if no retry is scheduled
 	retryDelay   int64
@@ -102,8 +104,8 @@ type recheckPass struct {
 	queue   *recheckQueue
 	request *recheckRequest // nil for a background pass
 
-	itemsByGrant map[grant]*recheckItem // the items without an outcome
-	waiting      []*recheckItem         // the items that have not been started, testaments first
+	itemsByGrant map[session.Grant]*recheckItem // the items without an outcome
+	waiting      []*recheckItem                 // the items that have not been started, testaments first
 	// openTestaments counts the items of testaments that have no outcome. The other items wait for
 	// them, because a denial can end the session, which publishes its testaments.
 	openTestaments   int
@@ -116,10 +118,10 @@ type recheckPass struct {
 
 // recheckItem is one grant in a pass.
 type recheckItem struct {
-	grant
+	session.Grant
 	pass        *recheckPass
-	user        sessionUser
-	holdings    []holding
+	user        session.User
+	holdings    []session.Holding
 	isTestament bool
 	// isOutdated is set if a newer decision may exist than that of the call in flight. A denial is
 	// then confirmed by another call, but only once, so that frequent changes cannot keep a grant
@@ -136,7 +138,7 @@ type recheckQueue struct {
 	isDeferred            bool
 }
 
-func (r *grantRechecks) init(w *Worker, sessions *sessionTable, records *grantRecords, q *quarantine) {
+func (r *grantRechecks) init(w *Worker, sessions *session.Table, records *grantRecords, q *session.Quarantine) {
 	r.worker = w
 	r.sessions = sessions
 	r.records = records
@@ -149,9 +151,9 @@ func (r *grantRechecks) init(w *Worker, sessions *sessionTable, records *grantRe
 // beginRequest starts this worker's part of kleeblatt.user.recheck. The caller passes each of the
 // user's sessions to recheckSession, and then calls finishWork.
 func (r *grantRechecks) beginRequest(id uint64) *recheckRequest {
-	request := &recheckRequest{id: id, deadline: r.worker.now + int64(RecheckTimeout), pendingWork: 1}
+	request := &recheckRequest{id: id, deadline: r.worker.core.Now + int64(RecheckTimeout), pendingWork: 1}
 	if len(r.requests) == 0 {
-		r.worker.timers.add(timer{dueAt: request.deadline, kind: recheckDeadlineTimer})
+		r.worker.core.Timers.Add(session.Timer{DueAt: request.deadline, Kind: session.RecheckDeadlineTimer})
 	}
 	r.requests = append(r.requests, request)
 	return request
@@ -176,8 +178,8 @@ func (r *grantRechecks) report(request *recheckRequest) {
 func (r *grantRechecks) onDeadlineTimer() {
 	for len(r.requests) > 0 {
 		request := r.requests[0]
-		if !request.isReported && request.deadline > r.worker.now {
-			r.worker.timers.add(timer{dueAt: request.deadline, kind: recheckDeadlineTimer})
+		if !request.isReported && request.deadline > r.worker.core.Now {
+			r.worker.core.Timers.Add(session.Timer{DueAt: request.deadline, Kind: session.RecheckDeadlineTimer})
 			return
 		}
 
@@ -244,9 +246,9 @@ func (r *grantRechecks) recheckQuarantined(slot uint32) {
 }
 
 // onRetryTimer retries the grants of a session about which the authorizer has failed to decide.
-func (r *grantRechecks) onRetryTimer(t timer) {
-	s := r.bySlot[t.slot]
-	if s == nil || s.retryAt != t.dueAt {
+func (r *grantRechecks) onRetryTimer(t session.Timer) {
+	s := r.bySlot[t.Slot]
+	if s == nil || s.retryAt != t.DueAt {
 		return
 	}
 	s.retryAt = 0
@@ -257,14 +259,14 @@ func (r *grantRechecks) onRetryTimer(t timer) {
 
 // onGranted records that a new request of the session has been allowed. That decision may be newer
 // than one in flight.
-func (r *grantRechecks) onGranted(slot uint32, g grant) {
+func (r *grantRechecks) onGranted(slot uint32, g session.Grant) {
 	r.records.allowRequests(slot, g)
 	s := r.bySlot[slot]
 	if s == nil {
 		return
 	}
 
-	r.quarantine.onDecided(slot, g)
+	r.onDecided(slot, g)
 	for _, p := range s.passes() {
 		if item := p.itemsByGrant[g]; item != nil {
 			item.isOutdated = true
@@ -272,8 +274,15 @@ func (r *grantRechecks) onGranted(slot uint32, g grant) {
 	}
 }
 
+// onDecided ends the quarantine of a grant that a current decision has allowed or revoked.
+func (r *grantRechecks) onDecided(slot uint32, g session.Grant) {
+	if r.quarantine.OnDecided(slot, g) {
+		r.worker.broker.OnPermissionConfirmed(slot, g.Permission)
+	}
+}
+
 // markOutdated keeps the responses in flight about the selected users out of the cache.
-func (r *grantRechecks) markOutdated(selects func(sessionUser) bool) {
+func (r *grantRechecks) markOutdated(selects func(session.User) bool) {
 	for item := range r.inFlight {
 		if selects(item.user) {
 			item.isOutdated = true
@@ -284,7 +293,7 @@ func (r *grantRechecks) markOutdated(selects func(sessionUser) bool) {
 // forgetSession ends the passes of a session that has ended, and drops its records.
 func (r *grantRechecks) forgetSession(slot uint32) {
 	delete(r.records.bySlot, slot)
-	r.quarantine.narrowTo(slot, nil)
+	r.quarantine.NarrowTo(slot, nil)
 	s := r.bySlot[slot]
 	if s == nil {
 		return
@@ -305,7 +314,7 @@ func (r *grantRechecks) rechecksOf(slot uint32) *sessionRechecks {
 	return s
 }
 
-func (r *grantRechecks) grantsOf(slot uint32) []heldGrant {
+func (r *grantRechecks) grantsOf(slot uint32) []session.HeldGrant {
 	return append(r.heldGrants(slot), r.requestedGrants(slot)...)
 }
 
@@ -319,9 +328,9 @@ func (s *sessionRechecks) passes() []*recheckPass {
 }
 
 func (r *grantRechecks) startBackgroundPass(s *sessionRechecks) *recheckQueue {
-	due := slices.DeleteFunc(r.grantsOf(s.slot), func(g heldGrant) bool {
-		_, hasFailed := s.failedGrants[g.grant]
-		return !hasFailed && !(s.wasRenewed && g.byAuthorizer) && !r.quarantine.awaitsDecision(s.slot, g.permission)
+	due := slices.DeleteFunc(r.grantsOf(s.slot), func(g session.HeldGrant) bool {
+		_, hasFailed := s.failedGrants[g.Grant]
+		return !hasFailed && !(s.wasRenewed && g.ByAuthorizer) && !r.quarantine.AwaitsDecision(s.slot, g.Permission)
 	})
 
 	s.failedGrants = nil
@@ -331,30 +340,39 @@ func (r *grantRechecks) startBackgroundPass(s *sessionRechecks) *recheckQueue {
 }
 
 // startPass queues a pass over the given grants, and returns its queue, which the caller must run.
-func (r *grantRechecks) startPass(s *sessionRechecks, request *recheckRequest, grants []heldGrant) *recheckQueue {
-	user := r.sessions.sessions[s.slot].user()
-	q := r.queuesByRealm[user.realm]
+func (r *grantRechecks) startPass(
+	s *sessionRechecks,
+	request *recheckRequest,
+	grants []session.HeldGrant,
+) *recheckQueue {
+	user := r.sessions.BySlot[s.slot].User()
+	q := r.queuesByRealm[user.Realm]
 	if q == nil {
-		q = &recheckQueue{realm: user.realm, decidedAt: r.worker.now}
-		r.queuesByRealm[user.realm] = q
+		q = &recheckQueue{realm: user.Realm, decidedAt: r.worker.core.Now}
+		r.queuesByRealm[user.Realm] = q
 	}
 
-	p := &recheckPass{session: s, queue: q, request: request, itemsByGrant: make(map[grant]*recheckItem, len(grants))}
-	p.hasPriority = request != nil && r.worker.now-q.decidedAt >= recheckStallTime
+	p := &recheckPass{
+		session:      s,
+		queue:        q,
+		request:      request,
+		itemsByGrant: make(map[session.Grant]*recheckItem, len(grants)),
+	}
+	p.hasPriority = request != nil && r.worker.core.Now-q.decidedAt >= recheckStallTime
 
 	var others []*recheckItem
 	for _, g := range grants {
-		item := p.itemsByGrant[g.grant]
+		item := p.itemsByGrant[g.Grant]
 		if item == nil {
-			item = &recheckItem{grant: g.grant, pass: p, user: user, isTestament: g.kind == heldTestament}
-			p.itemsByGrant[g.grant] = item
+			item = &recheckItem{Grant: g.Grant, pass: p, user: user, isTestament: g.Kind == session.HeldTestament}
+			p.itemsByGrant[g.Grant] = item
 			if item.isTestament {
 				p.waiting = append(p.waiting, item)
 			} else {
 				others = append(others, item)
 			}
 		}
-		item.holdings = append(item.holdings, g.holding)
+		item.holdings = append(item.holdings, g.Holding)
 	}
 	p.openTestaments = len(p.waiting)
 	p.waiting = append(p.waiting, others...)
@@ -420,17 +438,17 @@ func (r *grantRechecks) scheduleNextPass(s *sessionRechecks) {
 		r.startBackgroundPass(s)
 	case len(s.failedGrants) > 0:
 		s.retryDelay = min(max(2*s.retryDelay, minRecheckRetryDelay), maxRecheckRetryDelay)
-		jitter := int64(r.worker.config.Rand() % uint64(s.retryDelay/2))
-		s.retryAt = r.worker.now + s.retryDelay - jitter
-		r.worker.timers.add(timer{
-			dueAt: s.retryAt,
-			kind:  recheckRetryTimer,
-			slot:  s.slot,
-			key:   uint64(r.sessions.receivers[s.slot].conn),
+		jitter := int64(r.worker.core.Config.Rand() % uint64(s.retryDelay/2))
+		s.retryAt = r.worker.core.Now + s.retryDelay - jitter
+		r.worker.core.Timers.Add(session.Timer{
+			DueAt: s.retryAt,
+			Kind:  session.RecheckRetryTimer,
+			Slot:  s.slot,
+			Key:   uint64(r.sessions.Receivers[s.slot].Conn),
 		})
 	case len(s.requested) == 0:
 		delete(r.bySlot, s.slot)
-		r.quarantine.removeGrants(s.slot) // the session has given up any that are left
+		r.quarantine.RemoveGrants(s.slot) // the session has given up any that are left
 	}
 }
 
@@ -488,7 +506,7 @@ func (q *recheckQueue) promoteIdlePass() bool {
 
 func (r *grantRechecks) deferQueue(q *recheckQueue) {
 	if len(r.deferredQueues) == 0 {
-		r.worker.timers.add(timer{dueAt: r.worker.now + 1, kind: recheckStepTimer})
+		r.worker.core.Timers.Add(session.Timer{DueAt: r.worker.core.Now + 1, Kind: session.RecheckStepTimer})
 	}
 	q.isDeferred = true
 	r.deferredQueues = append(r.deferredQueues, q)
@@ -510,7 +528,7 @@ func (r *grantRechecks) onStepTimer() {
 func (r *grantRechecks) startItem(item *recheckItem) {
 	p := item.pass
 	item.isOutdated = false
-	outcome := r.decide(p.session.slot, item.grant)
+	outcome := r.decide(p.session.slot, item.Grant)
 	if outcome != recheckUndecided || p.hasEnded {
 		r.applyOutcome(item, outcome)
 		return
@@ -519,12 +537,12 @@ func (r *grantRechecks) startItem(item *recheckItem) {
 	r.inFlight[item] = struct{}{}
 	p.calloutsInFlight++
 	p.queue.calloutsInFlight++
-	r.callAuthorizer(p.session.slot, item.grant, func() bool { return item.isOutdated }, func(outcome recheckOutcome) {
+	r.callAuthorizer(p.session.slot, item.Grant, func() bool { return item.isOutdated }, func(outcome recheckOutcome) {
 		delete(r.inFlight, item)
 		p.calloutsInFlight--
 		p.queue.calloutsInFlight--
 		if outcome != recheckFailed && !p.hasPriority {
-			p.queue.decidedAt = r.worker.now
+			p.queue.decidedAt = r.worker.core.Now
 		}
 
 		if outcome == recheckDenied && item.isOutdated && !item.wasRepeated {
@@ -532,7 +550,7 @@ func (r *grantRechecks) startItem(item *recheckItem) {
 			outcome = recheckUndecided
 		}
 		if outcome == recheckAllowed && item.isOutdated &&
-			r.quarantine.awaitsDecision(p.session.slot, item.permission) {
+			r.quarantine.AwaitsDecision(p.session.slot, item.Permission) {
 			outcome = recheckUndecided
 		}
 
@@ -553,7 +571,7 @@ func (r *grantRechecks) applyOutcome(item *recheckItem, outcome recheckOutcome) 
 		return
 	}
 
-	delete(p.itemsByGrant, item.grant)
+	delete(p.itemsByGrant, item.Grant)
 	if item.isTestament {
 		p.openTestaments--
 	}
@@ -561,27 +579,27 @@ func (r *grantRechecks) applyOutcome(item *recheckItem, outcome recheckOutcome) 
 	switch outcome {
 	case recheckAllowed:
 		for _, h := range item.holdings {
-			if h.kind != pendingRequest && !r.records.originOf(s.slot, h).byAuthorizer {
-				r.records.setOrigin(s.slot, h, grantOrigin{byAuthorizer: true, options: item.options})
+			if h.Kind != session.PendingRequest && !r.records.originOf(s.slot, h).ByAuthorizer {
+				r.records.setOrigin(s.slot, h, session.GrantOrigin{ByAuthorizer: true, Options: item.Options})
 			}
 		}
 	case recheckDeniedByRules:
 		// After a renewal, the reload that has changed the rules revokes the grant.
-		if p.request != nil || r.quarantine.awaitsDecision(s.slot, item.permission) {
-			r.revoke(s.slot, item.grant, item.holdings, outcome)
+		if p.request != nil || r.quarantine.AwaitsDecision(s.slot, item.Permission) {
+			r.revoke(s.slot, item.Grant, item.holdings, outcome)
 		}
 	case recheckDenied:
-		r.revoke(s.slot, item.grant, item.holdings, outcome)
+		r.revoke(s.slot, item.Grant, item.holdings, outcome)
 	case recheckFailed:
 		if s.failedGrants == nil {
-			s.failedGrants = map[grant]struct{}{}
+			s.failedGrants = map[session.Grant]struct{}{}
 		}
-		s.failedGrants[item.grant] = struct{}{}
+		s.failedGrants[item.Grant] = struct{}{}
 		if p.request != nil {
 			p.request.hasFailed = true
 		}
 		return
 	}
 
-	r.quarantine.onDecided(s.slot, item.grant)
+	r.onDecided(s.slot, item.Grant)
 }

@@ -5,11 +5,10 @@ import (
 	"maps"
 	"slices"
 
-	"kleeblatt/broker"
-	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -23,7 +22,7 @@ func (r *grantRechecks) reportRecheck(id uint64, isComplete bool) {
 	if isComplete {
 		op.Kind = route.OpRecheckDone
 	}
-	r.worker.notifyTables(op)
+	r.worker.core.NotifyTables(op)
 }
 
 // acceptGrant returns the origin of the grant for a request that has just been authorized, and
@@ -33,146 +32,149 @@ func (r *grantRechecks) acceptGrant(
 	a auth.Action,
 	match wamp.Match,
 	m *codec.Message,
-) (origin grantOrigin) {
+) (origin session.GrantOrigin) {
 	w := r.worker
-	s := &w.sessions.sessions[slot]
+	s := &w.core.Sessions.BySlot[slot]
 
-	p := permission{a, match, wamp.UnsafeString(m.URI)}
-	if s.role.Authorizer != nil && w.authorization.verdictOf(slot, a, match, p.uri).Silent &&
+	p := session.Permission{Action: a, Match: match, URI: wamp.UnsafeString(m.URI)}
+	if s.Role.Authorizer != nil && w.authorization.verdictOf(slot, a, match, p.URI).Silent &&
 		!w.isAlwaysPermitted(a, match, m.URI) {
-		origin.byAuthorizer = true
+		origin.ByAuthorizer = true
 	}
-	if origin.byAuthorizer && s.realm.LikeCrossbar {
-		serializer := w.sessions.receivers[slot].serializer
-		origin.options = string(w.transcoding.transcoder.AppendStandardOptions(nil, serializer, m, match, false))
-		if origin.options == r.encodedMatchOption(match) {
-			origin.options = ""
+	if origin.ByAuthorizer && s.Realm.LikeCrossbar {
+		serializer := w.core.Sessions.Receivers[slot].Serializer
+		origin.Options = string(w.core.Transcoding.Transcoder.AppendStandardOptions(nil, serializer, m, match, false))
+		if origin.Options == r.encodedMatchOption(match) {
+			origin.Options = ""
 		}
 	}
 
-	r.onGranted(slot, grant{p, origin.options})
+	r.onGranted(slot, session.Grant{Permission: p, Options: origin.Options})
 	return origin
 }
 
 // encodedMatchOption returns the options of a request that has none apart from its match policy, as
 // a realm that imitates Crossbar encodes them.
 func (r *grantRechecks) encodedMatchOption(match wamp.Match) string {
-	transcoder := &r.worker.transcoding.transcoder
+	transcoder := &r.worker.core.Transcoding.Transcoder
 	return string(transcoder.AppendStandardOptions(nil, wamp.MsgPack, &codec.Message{}, match, false))
 }
 
 // acceptRead records a call of wamp.subscription.get_events, which depends on the right to
 // subscribe until it ends.
-func (r *grantRechecks) acceptRead(c *dealer.Call, subscriptionID uint64) {
+func (r *grantRechecks) acceptRead(slot uint32, callID uint64, subscriptionID uint64) {
 	w := r.worker
-	slot := uint32(c.Caller)
-	s := &w.sessions.sessions[slot]
-	if !s.role.Restricted() {
+	s := &w.core.Sessions.BySlot[slot]
+	if !s.Role.Restricted() {
 		return
 	}
-	if history := s.realm.History(subscriptionID); history != nil {
-		w.authorization.grants.addRead(slot, c.ID, permission{auth.Subscribe, history.Match, history.Topic})
-	} else if w.subscribers.Has(subscriptionID, broker.Slot(slot)) {
-		t := w.subscriptionsByID.get(subscriptionID)
-		w.authorization.grants.addRead(slot, c.ID, permission{auth.Subscribe, t.match, t.topic})
+	if history := s.Realm.History(subscriptionID); history != nil {
+		w.authorization.grants.addRead(slot, callID,
+			session.Permission{Action: auth.Subscribe, Match: history.Match, URI: history.Topic})
+	} else if w.broker.Holds(s.ID, subscriptionID) {
+		w.authorization.grants.addRead(slot, callID, w.broker.PermissionOfSubscription(subscriptionID))
 	}
 }
 
 // heldGrants returns all holdings except pending requests.
-func (r *grantRechecks) heldGrants(slot uint32) (all []heldGrant) {
+func (r *grantRechecks) heldGrants(slot uint32) (all []session.HeldGrant) {
 	w := r.worker
-	add := func(x holding, p permission) {
+	add := func(x session.Holding, p session.Permission) {
 		origin := w.authorization.grants.originOf(slot, x)
-		all = append(all, heldGrant{x, grant{p, origin.options}, origin.byAuthorizer})
+		all = append(all, session.HeldGrant{
+			Holding:      x,
+			Grant:        session.Grant{Permission: p, Options: origin.Options},
+			ByAuthorizer: origin.ByAuthorizer,
+		})
 	}
 
-	for _, id := range w.subscriptionsOf(slot) {
-		if t, ok := w.topicOf(id); ok {
-			add(holding{heldSubscription, id}, permission{auth.Subscribe, t.match, t.topic})
+	for _, id := range w.broker.SubscriptionsOf(slot) {
+		if w.broker.HasSubscription(id) {
+			add(session.Holding{Kind: session.HeldSubscription, ID: id}, w.broker.PermissionOfSubscription(id))
 		}
 	}
-	for _, id := range w.registrationsOf(slot) {
-		add(holding{heldRegistration, id}, w.registrations.get(slot, id).permission())
+	for _, id := range w.dealer.RegistrationsOf(slot) {
+		add(session.Holding{Kind: session.HeldRegistration, ID: id}, w.dealer.PermissionOfRegistration(slot, id))
 	}
-	for _, element := range w.testaments.elements(slot) {
-		add(testamentHolding(element), permission{auth.Publish, wamp.Exact, testamentTopic(element)})
-	}
+	w.broker.EachTestament(slot, func(x session.Holding, topic string) {
+		add(x, session.Permission{Action: auth.Publish, Match: wamp.Exact, URI: topic})
+	})
 
 	reads := w.authorization.grants.readsOf(slot)
 	for _, id := range slices.Sorted(maps.Keys(reads)) {
-		if w.outgoingCalls.FindByID(id) != nil {
-			add(holding{pendingRead, id}, reads[id])
+		if w.dealer.IsCallPending(id) {
+			add(session.Holding{Kind: session.PendingRead, ID: id}, reads[id])
 		}
 	}
 	return all
 }
 
-func (r *registration) permission() permission {
-	return permission{auth.Register, r.match, wamp.PublicProcedure(r.uri)}
-}
-
 // requestedGrants returns the pending requests. If the session has some, it visits those of all
 // sessions.
-func (r *grantRechecks) requestedGrants(slot uint32) (all []heldGrant) {
+func (r *grantRechecks) requestedGrants(slot uint32) (all []session.HeldGrant) {
 	w := r.worker
-	if pending := w.proposals.bySlot[slot]; pending.subscriptions+pending.registrations == 0 {
+	if pending := w.core.Proposals.BySlot[slot]; pending.Subscriptions+pending.Registrations == 0 {
 		return nil
 	}
 
-	sessionID := w.sessions.sessions[slot].id
-	add := func(q *waitingRequest, p permission) {
-		if q.sessionID == sessionID {
+	sessionID := w.core.Sessions.BySlot[slot].ID
+	add := func(q *session.WaitingRequest, p session.Permission) {
+		if q.SessionID == sessionID {
 			all = append(all,
-				heldGrant{holding{kind: pendingRequest}, grant{p, q.origin.options}, q.origin.byAuthorizer})
+				session.HeldGrant{
+					Holding:      session.Holding{Kind: session.PendingRequest},
+					Grant:        session.Grant{Permission: p, Options: q.Origin.Options},
+					ByAuthorizer: q.Origin.ByAuthorizer,
+				})
 		}
 	}
 
 	var proposalIDs []uint64
-	for id, p := range w.proposals.byID {
-		if slices.ContainsFunc(p.waitingRequests, func(q waitingRequest) bool { return q.sessionID == sessionID }) {
+	for id, p := range w.core.Proposals.ByID {
+		if slices.ContainsFunc(p.WaitingRequests, func(q session.WaitingRequest) bool {
+			return q.SessionID == sessionID
+		}) {
 			proposalIDs = append(proposalIDs, id)
 		}
 	}
 	slices.Sort(proposalIDs)
 
 	for _, id := range proposalIDs {
-		p := w.proposals.byID[id]
-		for i := range p.waitingRequests {
-			switch p.op.Kind {
+		p := w.core.Proposals.ByID[id]
+		for i := range p.WaitingRequests {
+			switch p.Op.Kind {
 			case route.OpSubscribe:
-				add(&p.waitingRequests[i], permission{auth.Subscribe, p.op.Match, p.op.URI})
+				add(&p.WaitingRequests[i], session.Permission{Action: auth.Subscribe, Match: p.Op.Match, URI: p.Op.URI})
 			case route.OpRegister:
-				add(&p.waitingRequests[i], permission{auth.Register, p.op.Match, wamp.PublicProcedure(p.op.URI)})
+				add(&p.WaitingRequests[i],
+					session.Permission{Action: auth.Register, Match: p.Op.Match, URI: wamp.PublicProcedure(p.Op.URI)})
 			}
 		}
 	}
 
-	w.eventRecovery.keptStarts.eachSubscribeOf(sessionID, func(s *keptStart) {
-		t := w.subscriptionsByID.get(s.subscriptionID)
-		add(&s.waitingRequest, permission{auth.Subscribe, t.match, t.topic})
-	})
+	w.broker.EachStartingSubscribe(sessionID, add)
 	return all
 }
 
 // decide evaluates the rules and the cached decisions. It may end the session, if a reload has
 // revoked it.
-func (r *grantRechecks) decide(slot uint32, g grant) recheckOutcome {
+func (r *grantRechecks) decide(slot uint32, g session.Grant) recheckOutcome {
 	w := r.worker
 	w.applyReload(slot)
-	s := &w.sessions.sessions[slot]
-	if s.state != stateOpen || !s.role.Restricted() {
+	s := &w.core.Sessions.BySlot[slot]
+	if s.State != session.StateOpen || !s.Role.Restricted() {
 		return recheckAllowedByRules
 	}
 
-	switch v := w.authorization.verdictOf(slot, g.action, g.match, g.uri); {
-	case v.Allowed, v.Silent && w.isAlwaysPermitted(g.action, g.match, wamp.UnsafeBytes(g.uri)):
+	switch v := w.authorization.verdictOf(slot, g.Action, g.Match, g.URI); {
+	case v.Allowed, v.Silent && w.isAlwaysPermitted(g.Action, g.Match, wamp.UnsafeBytes(g.URI)):
 		return recheckAllowedByRules
-	case !v.Silent || !s.defersToAuthorizer(g.permission):
+	case !v.Silent || !s.DefersToAuthorizer(g.Permission):
 		return recheckDeniedByRules
 	}
 
 	key := r.cacheKey(slot, g)
-	if d := w.authorization.cache.decision(w.now, &key); d != nil {
+	if d := w.authorization.cache.decision(w.core.Now, &key); d != nil {
 		return d.recheckOutcome()
 	}
 	return recheckUndecided
@@ -189,38 +191,43 @@ func (a *authorizerResult) recheckOutcome() recheckOutcome {
 }
 
 // cacheKey returns the key under which the request that led to a grant looks up its decision.
-func (r *grantRechecks) cacheKey(slot uint32, g grant) crossbarAuthorizerCacheKey {
-	key := r.worker.authorization.authorizerKeyOf(slot, g.permission)
-	key.options = g.options
-	if key.realm.LikeCrossbar && g.options == "" {
-		key.options = r.encodedMatchOption(g.match)
+func (r *grantRechecks) cacheKey(slot uint32, g session.Grant) crossbarAuthorizerCacheKey {
+	key := r.worker.authorization.authorizerKeyOf(slot, g.Permission)
+	key.options = g.Options
+	if key.realm.LikeCrossbar && g.Options == "" {
+		key.options = r.encodedMatchOption(g.Match)
 	}
 	return key
 }
 
 // callAuthorizer calls done exactly once, and never before it returns. isOutdated reports, when the
 // response arrives, whether it must not be cached.
-func (r *grantRechecks) callAuthorizer(slot uint32, g grant, isOutdated func() bool, done func(recheckOutcome)) {
+func (r *grantRechecks) callAuthorizer(
+	slot uint32,
+	g session.Grant,
+	isOutdated func() bool,
+	done func(recheckOutcome),
+) {
 	w := r.worker
-	session := waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id}
-	authorizer := w.sessions.sessions[slot].role.Authorizer
+	session := session.WaitingRequest{Slot: slot, SessionID: w.core.Sessions.BySlot[slot].ID}
+	authorizer := w.core.Sessions.BySlot[slot].Role.Authorizer
 	key := r.cacheKey(slot, g)
-	call, readResult := w.authorization.authorizerCall(slot, key.claims, g.permission, g.authorizerOptions())
+	call, readResult := w.authorization.authorizerCall(slot, key.claims, g.Permission, g.AuthorizerOptions())
 	call.purpose = route.ForRecheck
 
 	w.callouts.send(call, nil, func(result *calloutResult) {
 		d, isCacheable := readResult(result)
-		if w.isSessionOpen(&session) {
+		if w.core.IsSessionOpen(&session) {
 			w.applyReload(slot)
 		}
-		if !w.isSessionOpen(&session) || w.sessions.sessions[slot].role.Authorizer != authorizer ||
-			w.authorization.credentials.claimsOf(slot) != key.claims {
+		if !w.core.IsSessionOpen(&session) || w.core.Sessions.BySlot[slot].Role.Authorizer != authorizer ||
+			w.core.Credentials.ClaimsOf(slot) != key.claims {
 			done(recheckUndecided) // the response is about a session, an authorizer or claims that are gone
 			return
 		}
 
 		if isCacheable && !isOutdated() {
-			w.authorization.cache.store(w.now, key, authorizer, d)
+			w.authorization.cache.store(w.core.Now, key, authorizer, d)
 		}
 
 		outcome := d.recheckOutcome()
@@ -235,47 +242,46 @@ func (r *grantRechecks) callAuthorizer(slot uint32, g grant, isOutdated func() b
 // limited rate.
 func (r *grantRechecks) reportFailure(realm string, authorizer *route.Authorizer, d *authorizerResult) {
 	w := r.worker
-	w.stats.RechecksFailed++
-	if w.authorization.recheckLogLimiter.allow(w.now, badAuthResponseLogInterval) {
+	w.core.Stats.RechecksFailed++
+	if w.authorization.recheckLogLimiter.Allow(w.core.Now, badAuthResponseLogInterval) {
 		text := fmt.Sprintf("cannot recheck the grants of sessions in realm %.100q, so they stay "+
 			"and the node retries: the authorizer %.200q %s", realm, authorizer.Procedure, d.failureCause())
-		w.emitEffect(Effect{Kind: FxLog, Level: 4, Text: text})
+		w.core.EmitEffect(session.Effect{Kind: session.FxLog, Level: 4, Text: text})
 	}
 }
 
 // revoke ends the holdings that depend on a denied grant. It may end the session.
-func (r *grantRechecks) revoke(slot uint32, g grant, holdings []holding, outcome recheckOutcome) {
+func (r *grantRechecks) revoke(slot uint32, g session.Grant, holdings []session.Holding, outcome recheckOutcome) {
 	w := r.worker
-	denier := deniedByAuthorizer
+	denier := session.DeniedByAuthorizer
 	if outcome == recheckDeniedByRules {
-		denier = deniedByRules
+		denier = session.DeniedByRules
 	}
-	w.countDenial(slot, g.action, g.match, g.uri, denier, "")
+	w.core.CountDenial(slot, g.Action, g.Match, g.URI, denier, "")
 
-	if slices.Contains(holdings, holding{kind: pendingRequest}) {
+	if slices.Contains(holdings, session.Holding{Kind: session.PendingRequest}) {
 		w.authorization.grants.denyRequests(slot, g)
 	}
 
-	q := waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id, isDenied: true}
+	q := session.WaitingRequest{Slot: slot, SessionID: w.core.Sessions.BySlot[slot].ID, IsDenied: true}
 	for _, x := range slices.Concat(holdings, r.newHoldings(slot, g, holdings)) {
-		hasOtherOptions := x.kind != pendingRead && w.authorization.grants.originOf(slot, x).options != g.options
-		if hasOtherOptions || !w.isSessionOpen(&q) {
+		hasOtherOptions := x.Kind != session.PendingRead &&
+			w.authorization.grants.originOf(slot, x).Options != g.Options
+		if hasOtherOptions || !w.core.IsSessionOpen(&q) {
 			continue
 		}
 
-		switch x.kind {
-		case heldSubscription:
-			w.recheckSubscription(&q, x.id)
-		case heldRegistration:
-			w.recheckRegistration(&q, x.id)
-		case heldTestament:
-			w.testaments.discardIf(slot, func(element string) bool {
-				return testamentHolding(element) == x && testamentTopic(element) == g.uri
+		switch x.Kind {
+		case session.HeldSubscription:
+			w.recheckSubscription(&q, x.ID)
+		case session.HeldRegistration:
+			w.recheckRegistration(&q, x.ID)
+		case session.HeldTestament:
+			w.broker.DiscardTestamentsIf(slot, func(h session.Holding, topic string) bool {
+				return h == x && topic == g.URI
 			})
-		case pendingRead:
-			if c := w.outgoingCalls.FindByID(x.id); c != nil {
-				w.endCallWithError(c, wamp.ErrNotAuthorized, readDeniedText)
-			}
+		case session.PendingRead:
+			w.dealer.FailCall(x.ID, wamp.ErrNotAuthorized, readDeniedText)
 		}
 	}
 }
@@ -283,26 +289,26 @@ func (r *grantRechecks) revoke(slot uint32, g grant, holdings []holding, outcome
 // newHoldings returns the holdings that have come to depend on a grant since the given ones were
 // listed, without a new decision: a pending request may have completed, and a subscriber may have
 // begun to read past events.
-func (r *grantRechecks) newHoldings(slot uint32, g grant, listed []holding) (found []holding) {
+func (r *grantRechecks) newHoldings(slot uint32, g session.Grant, listed []session.Holding) (found []session.Holding) {
 	w := r.worker
-	if g.action == auth.Subscribe {
-		index := w.sessions.sessions[slot].realm.Cell.Load().Broker
-		if e := index.Get(topics.Key{Match: g.match, Topic: g.uri}); e != nil {
-			found = append(found, holding{heldSubscription, e.ID})
+	if g.Action == auth.Subscribe {
+		index := w.core.Sessions.BySlot[slot].Realm.Cell.Load().Broker
+		if e := index.Get(topics.Key{Match: g.Match, Topic: g.URI}); e != nil {
+			found = append(found, session.Holding{Kind: session.HeldSubscription, ID: e.ID})
 		}
 
 		reads := w.authorization.grants.readsOf(slot)
 		for _, id := range slices.Sorted(maps.Keys(reads)) {
-			if reads[id] == g.permission {
-				found = append(found, holding{pendingRead, id})
+			if reads[id] == g.Permission {
+				found = append(found, session.Holding{Kind: session.PendingRead, ID: id})
 			}
 		}
 	}
 
-	if g.action == auth.Register && slices.Contains(listed, holding{kind: pendingRequest}) {
-		for _, id := range w.registrationsOf(slot) {
-			if w.registrations.get(slot, id).permission() == g.permission {
-				found = append(found, holding{heldRegistration, id})
+	if g.Action == auth.Register && slices.Contains(listed, session.Holding{Kind: session.PendingRequest}) {
+		for _, id := range w.dealer.RegistrationsOf(slot) {
+			if w.dealer.PermissionOfRegistration(slot, id) == g.Permission {
+				found = append(found, session.Holding{Kind: session.HeldRegistration, ID: id})
 			}
 		}
 	}
@@ -311,13 +317,13 @@ func (r *grantRechecks) newHoldings(slot uint32, g grant, listed []holding) (fou
 
 // discardDecisions drops the cached and early decisions about the selected users, and makes the
 // worker repeat the calls to authorizers that are in flight for them.
-func (r *grantRechecks) discardDecisions(selects func(sessionUser) bool) {
+func (r *grantRechecks) discardDecisions(selects func(session.User) bool) {
 	w := r.worker
 	w.authorization.cache.discard(selects)
 	r.markOutdated(selects)
 	w.inboxes.discardEarlyDecisions(selects)
 	for slot, x := range w.callouts.suspendedBySlot {
-		if !x.isLogin && selects(w.sessions.sessions[slot].user()) {
+		if !x.isLogin && selects(w.core.Sessions.BySlot[slot].User()) {
 			x.decisionsAreOutdated = true
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -52,7 +53,7 @@ func TestReloadRevokesNewAuthProcedure(t *testing.T) {
 		{"allowed by rules", `{}`, "com.app.may", ruled, ruled, true},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			c := routertest.New(t, 1, 1, 0, worker.Limits{})
+			c := routertest.New(t, 1, 1, 0, session.Limits{})
 			c.Nodes[0].Reload([]route.RealmConfig{{Name: "r", Roles: x.before}})
 			a := c.Connect("a", 0, 0, wamp.JSON, 0)
 			c.SendAndSettle(a, `[1,"r",{"roles":{"callee":{"features":{"registration_revocation":true}}}}]`, `[64,1,`+
@@ -72,7 +73,7 @@ func TestReloadRevokesNewAuthProcedure(t *testing.T) {
 
 // A REGISTER of such a procedure that is in flight during the reload is refused.
 func TestReloadRefusesPendingAuthProcedure(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	a.Send(`[64,1,{},"com.app.who"]`)
 	c.Nodes[0].Reload(realmWithAuthProcedures(t, nil))
@@ -86,7 +87,7 @@ func TestReloadRefusesPendingAuthProcedure(t *testing.T) {
 // After a reload, sessions count against their new role, so that its limit holds, and no longer
 // against the old one.
 func TestReloadCountsSessionsUnderNewRole(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	w := c.Nodes[0].Workers[0]
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(a, `[1,"r",`+routertest.CancelAndProgressFeatures+`]`)
@@ -128,7 +129,7 @@ func TestReloadCountsSessionsUnderNewRole(t *testing.T) {
 // A reload sends GOODBYE to the sessions of removed users, and aborts logins in progress with a
 // retryable error.
 func TestReloadEndsSessions(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	hello := `[1,"ruled",{"roles":{"caller":{}},"authmethods":["ticket"],"authid":"boss"}]`
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	b := c.Connect("b", 0, 0, wamp.JSON, 0)

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -18,22 +18,8 @@ import (
 // follows the RESULT. If the claims are equal, the token is installed at once, and the authorizer's
 // grants are rechecked in the background (auth_recheck.go).
 
-const (
-	// tokenRenewalsPerSecond is how many token renewals a session may make per second, and
-	// tokenRenewalBurst how many it may make at once. They are limited because each renewal
-	// verifies a signature on the event loop.
-	tokenRenewalsPerSecond = 10
-	tokenRenewalBurst      = 20
-	// renewLogInterval is the minimum time between a worker's log messages about refused renewals.
-	renewLogInterval = int64(10 * time.Second)
-)
-
-// permission is an action on a URI or pattern.
-type permission struct {
-	action auth.Action
-	match  wamp.Match
-	uri    string
-}
+// renewLogInterval is the minimum time between a worker's log messages about refused renewals.
+const renewLogInterval = int64(10 * time.Second)
 
 // tokenRenewal is the state of a call of kleeblatt.session.renew, until the new token has replaced
 // the old one.
@@ -42,34 +28,33 @@ type tokenRenewal struct {
 	callID           uint64
 	token            string
 	authorizer       *route.Authorizer
-	authorizerAllows map[permission]bool // whether the authorizer allows each permission under the new claims
-	decided          map[grant]bool      // the grants that the authorizer has been called for
-	awaitingDecision []grant
+	authorizerAllows map[session.Permission]bool // whether the authorizer allows each permission under the new claims
+	decided          map[session.Grant]bool      // the grants that the authorizer has been called for
+	awaitingDecision []session.Grant
 	waitingSince     int64 // when the authorizer was first called
 }
 
 // onRenewToken handles kleeblatt.session.renew(token).
-func (w *Worker) onRenewToken(c *dealer.Call, m *codec.Message) {
-	slot := uint32(c.Caller)
-	args, _ := codec.ReadPayload(w.sessions.receivers[slot].serializer, m.Payload)
-	token, ok := stringArgumentAt(args, 0)
+func (w *Worker) onRenewToken(slot uint32, callID uint64, m *codec.Message) {
+	args, _ := codec.ReadPayload(w.core.Sessions.Receivers[slot].Serializer, m.Payload)
+	token, ok := session.StringArgumentAt(args, 0)
 
 	switch {
-	case w.sessions.sessions[slot].authSource != route.AuthToken:
-		w.failRenewal(c, wamp.ErrNotAuthorized, "this session did not log in with a JSON Web Token")
+	case w.core.Sessions.BySlot[slot].AuthSource != route.AuthToken:
+		w.failRenewal(slot, callID, wamp.ErrNotAuthorized, "this session did not log in with a JSON Web Token")
 	case !ok:
-		w.failRenewal(c, wamp.ErrInvalidArgument, "argument 1 must be the new token, as a string")
-	case !w.authorization.credentials.tryConsumeRenewalQuota(w.now, slot):
-		w.failRenewal(c, wamp.ErrUnavailable, "this session renews its token too often; retry in a second")
+		w.failRenewal(slot, callID, wamp.ErrInvalidArgument, "argument 1 must be the new token, as a string")
+	case !w.core.Credentials.TryConsumeRenewalQuota(w.core.Now, slot):
+		w.failRenewal(slot, callID, wamp.ErrUnavailable, "this session renews its token too often; retry in a second")
 	default:
-		w.outgoingCalls.Bind(c, 0, 0, 0)
-		w.tryRenewal(&tokenRenewal{slot: slot, callID: c.ID, token: token})
+		w.dealer.AcceptCall(callID)
+		w.tryRenewal(&tokenRenewal{slot: slot, callID: callID, token: token})
 	}
 }
 
-func (w *Worker) failRenewal(c *dealer.Call, uri, text string) {
-	w.sendUncompressed(uint32(c.Caller), func() {
-		w.endCallWithError(c, uri, w.textWithQuotedName(errorPrefixByMessageType[wamp.Call],
+func (w *Worker) failRenewal(slot uint32, callID uint64, uri, text string) {
+	w.sendUncompressed(slot, func() {
+		w.dealer.FailCall(callID, uri, w.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call],
 			wamp.UnsafeBytes(wamp.ProcedureRenew), ": ", text))
 	})
 }
@@ -78,55 +63,54 @@ func (w *Worker) failRenewal(c *dealer.Call, uri, text string) {
 // session's grants, tryRenewal calls the authorizer and runs again afterwards, because meanwhile
 // the token may have become invalid or the session may have gained further grants.
 func (w *Worker) tryRenewal(r *tokenRenewal) {
-	s := &w.sessions.sessions[r.slot]
-	c := w.outgoingCalls.FindByID(r.callID)
-	if c == nil {
+	s := &w.core.Sessions.BySlot[r.slot]
+	if !w.dealer.IsCallPending(r.callID) {
 		return
 	}
 
-	previous := w.authorization.credentials.get(r.slot)
+	previous := w.core.Credentials.Get(r.slot)
 	currentPrincipal := &auth.Principal{
-		AuthID:       s.authID,
-		AuthRole:     s.authRole,
+		AuthID:       s.AuthID,
+		AuthRole:     s.AuthRole,
 		AuthProvider: auth.ProviderToken,
-		Origin:       previous.origin,
+		Origin:       previous.Origin,
 	}
-	o := s.realm.CurrentAuth().Renew(r.token, s.realm.Name, currentPrincipal)
+	o := s.Realm.CurrentAuth().Renew(r.token, s.Realm.Name, currentPrincipal)
 	if o.Principal == nil {
-		if w.logins.renewalLogLimiter.allow(w.now, renewLogInterval) {
-			w.emitEffect(Effect{
-				Kind:  FxLog,
+		if w.logins.renewalLogLimiter.Allow(w.core.Now, renewLogInterval) {
+			w.core.EmitEffect(session.Effect{
+				Kind:  session.FxLog,
 				Level: 4,
 				Text: fmt.Sprintf("refused to renew the token of %.100q in realm %.100q: %q",
-					s.authID, s.realm.Name, o.Cause),
+					s.AuthID, s.Realm.Name, o.Cause),
 			})
 		}
-		w.failRenewal(c, o.Refusal.URI, o.Refusal.Text)
+		w.failRenewal(r.slot, r.callID, o.Refusal.URI, o.Refusal.Text)
 		return
 	}
 
 	// The old token is checked as well as the new one. Otherwise a session could replace a revoked
 	// token before the worker's search for revoked sessions reaches it, and so stay open.
-	if w.config.Realms.Revoked(s.realm.Name, currentPrincipal) {
-		w.failRenewal(c, wamp.ErrRevoked, tokenRevokedText)
+	if w.core.Config.Realms.Revoked(s.Realm.Name, currentPrincipal) {
+		w.failRenewal(r.slot, r.callID, wamp.ErrRevoked, tokenRevokedText)
 		return
 	}
-	if text := whyRevoked(w.config.Realms, s.realm, o.Principal); text != "" {
-		w.failRenewal(c, wamp.ErrRevoked, text)
+	if text := whyRevoked(w.core.Config.Realms, s.Realm, o.Principal); text != "" {
+		w.failRenewal(r.slot, r.callID, wamp.ErrRevoked, text)
 		return
 	}
 
 	// The earlier requests are decided under the old claims.
-	claimsChanged := o.Principal.Claims != previous.claimValues.Claims
+	claimsChanged := o.Principal.Claims != previous.ClaimValues.Claims
 	if claimsChanged && w.inboxes.tryPostponeRenewal(r) {
 		return
 	}
 
-	if claimsChanged && s.role.Authorizer != nil {
-		if r.authorizer != s.role.Authorizer { // this is the first attempt, or the earlier decisions are void
-			r.authorizer = s.role.Authorizer
-			r.authorizerAllows = map[permission]bool{}
-			r.decided = map[grant]bool{}
+	if claimsChanged && s.Role.Authorizer != nil {
+		if r.authorizer != s.Role.Authorizer { // this is the first attempt, or the earlier decisions are void
+			r.authorizer = s.Role.Authorizer
+			r.authorizerAllows = map[session.Permission]bool{}
+			r.decided = map[session.Grant]bool{}
 		}
 		r.awaitingDecision = w.undecidedGrants(r, o.Principal.Claims)
 		if len(r.awaitingDecision) > 0 {
@@ -135,47 +119,47 @@ func (w *Worker) tryRenewal(r *tokenRenewal) {
 		}
 	}
 
-	w.authorization.credentials.set(w.now, r.slot, o.Principal)
+	w.core.Credentials.Set(w.core.Now, r.slot, o.Principal)
 	w.inboxes.onRenewal(r.slot)
-	if claimsChanged && s.role.Restricted() {
-		w.recheckAllGrants(waitingRequest{
-			slot:         r.slot,
-			sessionID:    s.id,
-			role:         s.role.Role,
-			claims:       previous.claimValues.Claims,
-			tokenRenewal: r,
+	if claimsChanged && s.Role.Restricted() {
+		w.recheckAllGrants(session.WaitingRequest{
+			Slot:          r.slot,
+			SessionID:     s.ID,
+			Role:          s.Role.Role,
+			Claims:        previous.ClaimValues.Claims,
+			IsRenewal:     true,
+			RenewalAllows: r.authorizerAllows,
 		})
 	}
 
-	c = w.outgoingCalls.FindByID(r.callID)
-	if c != nil { // revoking the grants may have ended the session
+	if w.dealer.IsCallPending(r.callID) { // revoking the grants may have ended the session
 		w.sendUncompressed(r.slot, func() {
-			expiresIn := w.authorization.credentials.tokenExpiresInMillis(w.now, r.slot)
-			w.sendResultValues(c, codec.Dict{{Key: "expires_in", Value: expiresIn}})
+			expiresIn := w.core.Credentials.TokenExpiresInMillis(w.core.Now, r.slot)
+			w.dealer.Reply(r.callID, codec.Dict{{Key: "expires_in", Value: expiresIn}})
 		})
 	}
 
-	if !claimsChanged && s.role.Authorizer != nil && !s.role.Authorizer.KeepOnRenewal {
+	if !claimsChanged && s.Role.Authorizer != nil && !s.Role.Authorizer.KeepOnRenewal {
 		w.authorization.rechecks.recheckInBackground(r.slot)
 	}
 }
 
 // undecidedGrants returns the session's grants about which the authorizer has yet to decide for the
 // new claims. It omits pending requests, because they fail if the claims change.
-func (w *Worker) undecidedGrants(r *tokenRenewal, claims auth.Claims) (undecided []grant) {
-	s := &w.sessions.sessions[r.slot]
-	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: claims}}
+func (w *Worker) undecidedGrants(r *tokenRenewal, claims auth.Claims) (undecided []session.Grant) {
+	s := &w.core.Sessions.BySlot[r.slot]
+	subject := auth.Subject{AuthID: s.AuthID, Realm: s.Realm.Name, Values: &auth.ClaimIndex{Claims: claims}}
 
-	isListed := map[grant]bool{}
+	isListed := map[session.Grant]bool{}
 	for _, g := range w.authorization.rechecks.heldGrants(r.slot) {
 		switch {
-		case g.kind == pendingRead, r.decided[g.grant], isListed[g.grant]:
+		case g.Kind == session.PendingRead, r.decided[g.Grant], isListed[g.Grant]:
 			continue
-		case w.isAlwaysPermitted(g.action, g.match, wamp.UnsafeBytes(g.uri)), !s.defersToAuthorizer(g.permission):
+		case w.isAlwaysPermitted(g.Action, g.Match, wamp.UnsafeBytes(g.URI)), !s.DefersToAuthorizer(g.Permission):
 			continue
-		case s.role.Rules == nil || s.role.Rules.DecideFor(&subject, g.action, g.match, g.uri).Silent:
-			isListed[g.grant] = true
-			undecided = append(undecided, g.grant)
+		case s.Role.Rules == nil || s.Role.Rules.DecideFor(&subject, g.Action, g.Match, g.URI).Silent:
+			isListed[g.Grant] = true
+			undecided = append(undecided, g.Grant)
 		}
 	}
 	return undecided
@@ -186,14 +170,14 @@ func (w *Worker) undecidedGrants(r *tokenRenewal, claims auth.Claims) (undecided
 func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 	g := r.awaitingDecision[0]
 	var x *suspendedSession
-	x = w.authorization.callAuthorizer(r.slot, claims, g.permission, g.authorizerOptions(),
+	x = w.authorization.callAuthorizer(r.slot, claims, g.Permission, g.AuthorizerOptions(),
 		func(d authorizerResult, _ bool) {
 			if !w.callouts.endSuspension(r.slot, x) {
 				return
 			}
 
-			wasAllowed, wasDecided := r.authorizerAllows[g.permission] // with other options
-			r.authorizerAllows[g.permission] = d.Allowed && (wasAllowed || !wasDecided)
+			wasAllowed, wasDecided := r.authorizerAllows[g.Permission] // with other options
+			r.authorizerAllows[g.Permission] = d.Allowed && (wasAllowed || !wasDecided)
 			r.decided[g] = true
 			r.awaitingDecision = r.awaitingDecision[1:]
 
@@ -202,12 +186,12 @@ func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 				r.awaitingDecision = nil
 			}
 
-			switch c := w.outgoingCalls.FindByID(r.callID); {
-			case c == nil:
+			switch {
+			case !w.dealer.IsCallPending(r.callID):
 				// The call has ended, so nothing waits for the renewal.
 			case d.hasFailed || d.isException():
-				w.failRenewal(c, wamp.ErrAuthorizationFailed, d.failureText())
-			case len(r.awaitingDecision) > 0 && w.sessions.sessions[r.slot].role.Authorizer == r.authorizer:
+				w.failRenewal(r.slot, r.callID, wamp.ErrAuthorizationFailed, d.failureText())
+			case len(r.awaitingDecision) > 0 && w.core.Sessions.BySlot[r.slot].Role.Authorizer == r.authorizer:
 				w.reauthorizeGrants(r, claims)
 			default:
 				w.tryRenewal(r)
@@ -216,27 +200,38 @@ func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 			w.inboxes.advance(r.slot)
 		})
 
-	r.waitingSince = cmp.Or(r.waitingSince, w.now)
+	r.waitingSince = cmp.Or(r.waitingSince, w.core.Now)
 	w.inboxes.onWait(r.slot, x, queuedMessage{kind: queuedRenewal}, r.waitingSince)
 }
 
 // recheckAllGrants checks all grants of a session against its current rules and claims, and revokes
 // those that are no longer allowed. Unlike the check after a configuration reload, it finishes
 // within this step.
-func (w *Worker) recheckAllGrants(q waitingRequest) {
-	for _, g := range w.authorization.rechecks.heldGrants(q.slot) {
-		if !g.byAuthorizer && q.tokenRenewal.authorizerAllows[g.permission] { // a rule allowed it under the old claims
-			w.authorization.grants.setOrigin(q.slot, g.holding, grantOrigin{byAuthorizer: true})
+func (w *Worker) recheckAllGrants(q session.WaitingRequest) {
+	for _, g := range w.authorization.rechecks.heldGrants(q.Slot) {
+		if !g.ByAuthorizer && q.RenewalAllows[g.Permission] { // a rule allowed it under the old claims
+			w.authorization.grants.setOrigin(q.Slot, g.Holding, session.GrantOrigin{ByAuthorizer: true})
 		}
 	}
 
 	w.revokeTestaments(&q)
 
 	a := grantRecheck{
-		waitingRequest: q,
-		registrations:  w.registrationsOf(q.slot),
-		subscriptions:  w.subscriptionsOf(q.slot),
+		WaitingRequest: q,
+		registrations:  w.dealer.RegistrationsOf(q.Slot),
+		subscriptions:  w.broker.SubscriptionsOf(q.Slot),
 	}
 	for w.recheckNextGrant(&a) {
+	}
+}
+
+// onTokenExpiry ends a session unless it has renewed its token.
+func (w *Worker) onTokenExpiry(t session.Timer) {
+	if !w.core.IsTimerObsolete(t) {
+		w.onKill(&Input{
+			Session: w.core.Sessions.BySlot[t.Slot].ID,
+			Err:     wamp.CloseKilled,
+			Text:    session.TokenExpiredText,
+		})
 	}
 }

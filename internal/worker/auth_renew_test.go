@@ -12,6 +12,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
@@ -66,7 +67,7 @@ type tokenWorld struct {
 }
 
 func newTokenWorld(t *testing.T, customer *route.RoleConfig) *tokenWorld {
-	w := &tokenWorld{Cluster: routertest.New(t, 1, 1, 0, worker.Limits{})}
+	w := &tokenWorld{Cluster: routertest.New(t, 1, 1, 0, session.Limits{})}
 	w.reload(customer)
 	w.boss = w.login("boss", "sesame")
 	return w
@@ -400,7 +401,7 @@ func publishers(t testing.TB, role *route.RoleConfig, n int, topicOf func(user s
 	x.Reload(tokenRealm(t, &now, role))
 	messages := make([][]byte, n)
 	for i := range n {
-		conn := worker.Conn(i + 1)
+		conn := session.Conn(i + 1)
 		user := fmt.Sprint("user", i)
 		x.Step(worker.Input{Kind: worker.InOpened, Conn: conn, Serializer: wamp.MsgPack})
 		token := tokenWith(user, fmt.Sprintf(`"rooms":["lobby","help","news","r%d","random"]`, i/10))
@@ -415,7 +416,7 @@ func publishers(t testing.TB, role *route.RoleConfig, n int, topicOf func(user s
 	i := 0
 	publish = func() {
 		i = (i + 7919) % n
-		if len(x.FeedMessage(worker.Conn(i+1), messages[i])) == 0 {
+		if len(x.FeedMessage(session.Conn(i+1), messages[i])) == 0 {
 			t.Fatal("no subscriber got the event")
 		}
 	}

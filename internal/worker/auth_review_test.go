@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -52,7 +53,7 @@ func TestReloadRevokesGrants(t *testing.T) {
 		{"registration", `[64,2,{},"hr.pay"]`, `[67,0,{`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			c := routertest.New(t, 1, 1, 0, worker.Limits{})
+			c := routertest.New(t, 1, 1, 0, session.Limits{})
 			modern := joined(c, revocable, `[32,1,{},"shop.sold"]`, x.request)
 			plain := joined(c,
 				`[1,"r",{"roles":{"subscriber":{},"callee":{}}}]`, strings.Replace(x.request, "hr.pay", "hr.hire", 1))
@@ -77,7 +78,7 @@ func TestReloadRevokesGrants(t *testing.T) {
 }
 
 func TestReloadRevokesDeniedSessionTopic(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := joined(c, revocable, `[32,1,{},"`+wamp.TopicPosition+`"]`, `[32,2,{},"`+wamp.TopicLarge+`"]`)
 	c.Nodes[0].Reload(realmWith(&route.RoleConfig{
 		Rules: routertest.MustCompileRules(auth.Rule{URI: wamp.TopicLarge, Deny: allActions}),
@@ -89,7 +90,7 @@ func TestReloadRefusesRequestsInFlight(t *testing.T) {
 	for _, request := range []string{
 		`[32,1,{"get_retained":true},"hr.pay"]`, `[32,1,{"x_keep":true},"hr.pay"]`, `[64,1,{},"hr.pay"]`,
 	} {
-		c := routertest.New(t, 1, 1, 0, worker.Limits{})
+		c := routertest.New(t, 1, 1, 0, session.Limits{})
 		a := joined(c, revocable)
 		a.Send(request)
 		c.Nodes[0].Reload(realmWith(allowing("shop.")))
@@ -100,7 +101,7 @@ func TestReloadRefusesRequestsInFlight(t *testing.T) {
 }
 
 func TestReloadDiscardsForbiddenTestaments(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := joined(c, revocable, `[48,1,{},"wamp.session.add_testament",["hr.pay",["forbidden"],{}]]`,
 		`[48,2,{},"wamp.session.add_testament",["shop.gone",["allowed"],{}]]`)
 	c.Nodes[0].Reload(realmWith(allowing("shop.")))
@@ -129,7 +130,7 @@ func TestReloadDoesNotCallAuthorizers(t *testing.T) {
 			auth.Rule{Match: wamp.Prefix, Allow: allActions}, auth.Rule{URI: "hr.pay", Deny: allActions})}), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := routertest.New(t, 1, 1, 0, worker.Limits{})
+			c := routertest.New(t, 1, 1, 0, session.Limits{})
 			c.Nodes[0].Reload(withAuthorizer(allowing("auth.", "shop.")))
 			authorizer := joined(c, revocable, `[64,1,{},"auth.may"]`)
 			a := joined(c, revocable, `[32,1,{},"shop.sold"]`, `[32,2,{},"hr.pay"]`)
@@ -151,7 +152,7 @@ func TestReloadDoesNotCallAuthorizers(t *testing.T) {
 // apply to requests in the meantime.
 func TestReviewIsSpreadOverSteps(t *testing.T) {
 	const count, maxPerStep = 2000, 256
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	n := c.Nodes[0]
 	clients := []*routertest.Client{joined(c, revocable)}
 	for i := range count {

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -43,10 +43,10 @@ const (
 type RevocationSweep struct {
 	revocationsByID map[string][]revocation.Entry // the new revocations by authid or token id; shared by all workers
 	// the realm and revocation.RecheckName of the new stored rechecks; shared too
-	recheckedUsers map[sessionUser]bool
+	recheckedUsers map[session.User]bool
 	rechecksAll    bool // the node may have missed stored rechecks
 	// the users of a discard or recheck; an empty authID or role selects all
-	selectedUsers    *sessionUser
+	selectedUsers    *session.User
 	recheckID        uint64                      // 0 unless the sweep is for kleeblatt.user.recheck
 	quarantineNumber uint64                      // 0 unless the sweep ends a quarantine
 	forgottenFor     time.Duration               // see NewQuarantineSweep
@@ -57,32 +57,32 @@ type RevocationSweep struct {
 	nextSessionSlot      int // the slot of the next session to check
 	isDone               bool
 	latestTokenIssueTime int64
-	signedOutUsers       []sessionUser // the users with an authorizer whose sessions a revoked token has ended
+	signedOutUsers       []session.User // the users with an authorizer whose sessions a revoked token has ended
 }
 
 // NewDiscardSweep returns a sweep that only discards the cached decisions about the users of a
 // realm that have the given authid and role. An empty authid or role selects all.
 func NewDiscardSweep(realm, authID, role string) *RevocationSweep {
-	return &RevocationSweep{selectedUsers: &sessionUser{realm, authID, role}}
+	return &RevocationSweep{selectedUsers: &session.User{Realm: realm, AuthID: authID, Role: role}}
 }
 
 // NewRecheckSweep returns a sweep that discards the cached decisions about a user, and starts to
 // authorize the grants of the user's sessions again. Within RecheckTimeout, the worker reports
 // route.OpRecheckDone or route.OpRecheckFailed with the given id, which must not be 0.
 func NewRecheckSweep(realm, authID string, id uint64) *RevocationSweep {
-	return &RevocationSweep{selectedUsers: &sessionUser{realm: realm, authID: authID}, recheckID: id}
+	return &RevocationSweep{selectedUsers: &session.User{Realm: realm, AuthID: authID}, recheckID: id}
 }
 
 // NewRevocationSweeps returns, for each of a node's workers, a search for the sessions that the
 // given revocations and stored rechecks apply to.
 func NewRevocationSweeps(entries []revocation.Entry, workers int) []*RevocationSweep {
 	byID := make(map[string][]revocation.Entry, len(entries))
-	sweep := RevocationSweep{revocationsByID: byID, recheckedUsers: map[sessionUser]bool{}}
+	sweep := RevocationSweep{revocationsByID: byID, recheckedUsers: map[session.User]bool{}}
 
 	for _, e := range entries {
 		switch e.Kind {
 		case revocation.Recheck:
-			sweep.recheckedUsers[sessionUser{realm: e.Realm, authID: e.Key.RecheckedName()}] = true
+			sweep.recheckedUsers[session.User{Realm: e.Realm, AuthID: e.Key.RecheckedName()}] = true
 		case revocation.RecheckNode:
 			sweep.rechecksAll = true
 		default:
@@ -109,25 +109,25 @@ func (s *RevocationSweep) Latest() int64 { return s.latestTokenIssueTime }
 // to a revoked token. Other nodes cannot tell these users from the revocation.
 func (s *RevocationSweep) SignedOutUsers(yield func(realm, authID string) bool) {
 	for _, u := range s.signedOutUsers {
-		if !yield(u.realm, u.authID) {
+		if !yield(u.Realm, u.AuthID) {
 			return
 		}
 	}
 }
 
 // selectsUser reports whether the sweep discards the decisions about a user.
-func (s *RevocationSweep) selectsUser(u sessionUser) bool {
+func (s *RevocationSweep) selectsUser(u session.User) bool {
 	if x := s.selectedUsers; x != nil {
-		return (x.authID == "" || x.authID == u.authID) && x.realm == u.realm && (x.role == "" || x.role == u.role)
+		return (x.AuthID == "" || x.AuthID == u.AuthID) && x.Realm == u.Realm && (x.Role == "" || x.Role == u.Role)
 	}
 	return s.rechecksAll || s.rechecksUser(u) ||
-		slices.ContainsFunc(s.revocationsByID[u.authID], func(e revocation.Entry) bool {
-			return e.Kind == revocation.User && e.Realm == u.realm
+		slices.ContainsFunc(s.revocationsByID[u.AuthID], func(e revocation.Entry) bool {
+			return e.Kind == revocation.User && e.Realm == u.Realm
 		})
 }
 
-func (s *RevocationSweep) rechecksUser(u sessionUser) bool {
-	return s.recheckedUsers[sessionUser{realm: u.realm, authID: revocation.RecheckName(u.authID)}]
+func (s *RevocationSweep) rechecksUser(u session.User) bool {
+	return s.recheckedUsers[session.User{Realm: u.Realm, AuthID: revocation.RecheckName(u.AuthID)}]
 }
 
 // revokesToken reports whether a revocation of the given realm, kind and id applies to a token with
@@ -151,7 +151,7 @@ func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
 		return
 	}
 	if x.quarantineNumber != 0 {
-		w.authorization.quarantine.continueSweep(x)
+		w.continueQuarantineSweep(x)
 		return
 	}
 
@@ -166,46 +166,50 @@ func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
 		}
 	}
 
-	budget := cmp.Or(w.config.StepLimit, sessionsPerSweepStep)
-	for ; budget > 0 && x.nextSessionSlot < len(w.sessions.sessions); x.nextSessionSlot++ {
+	budget := cmp.Or(w.core.Config.StepLimit, sessionsPerSweepStep)
+	for ; budget > 0 && x.nextSessionSlot < len(w.core.Sessions.BySlot); x.nextSessionSlot++ {
 		budget--
 		slot := uint32(x.nextSessionSlot)
-		s := &w.sessions.sessions[x.nextSessionSlot]
-		if s.state != stateOpen {
+		s := &w.core.Sessions.BySlot[x.nextSessionSlot]
+		if s.State != session.StateOpen {
 			continue
 		}
 
 		if x.recheck != nil {
-			if x.selectsUser(s.user()) {
-				w.tail.onRecheck(slot)
+			if x.selectsUser(s.User()) {
+				w.core.Tail.OnRecheck(slot)
 				budget -= sweepSessionEndCost * (1 + w.authorization.rechecks.recheckSession(slot, x.recheck))
 			}
 			continue
 		}
 
-		t := w.authorization.credentials.originOf(slot).Token
-		isUserRevoked := x.revokesToken(s.realm, revocation.User, s.authID, t.Issued)
-		if isUserRevoked || x.revokesToken(s.realm, revocation.Token, t.ID, t.Issued) {
-			if !isUserRevoked && s.role.Authorizer != nil {
-				x.signedOutUsers = append(x.signedOutUsers, s.user())
+		t := w.core.Credentials.OriginOf(slot).Token
+		isUserRevoked := x.revokesToken(s.Realm, revocation.User, s.AuthID, t.Issued)
+		if isUserRevoked || x.revokesToken(s.Realm, revocation.Token, t.ID, t.Issued) {
+			if !isUserRevoked && s.Role.Authorizer != nil {
+				x.signedOutUsers = append(x.signedOutUsers, s.User())
 			}
 
-			budget -= sweepSessionEndCost * (1 + w.subscribers.Held(broker.Slot(slot)) + int(s.registrationCount))
-			w.testaments.discardUnretained(slot)
-			w.notifyTables(route.Op{Kind: route.OpSessionRevoked, Realm: s.realm.Name, Session: s.id})
-			w.setEndReason(End{Cause: EndKilled, Reason: wamp.ErrRevoked, Text: sessionRevokedText})
-			w.sendGoodbyeWithText(slot, wamp.ErrRevoked, sessionRevokedText, stateAwaitingGoodbye)
-			w.awaitGoodbye(slot)
-		} else if x.rechecksUser(s.user()) {
-			w.tail.onRecheck(slot)
+			budget -= sweepSessionEndCost * (1 + w.broker.HeldCount(slot) + int(s.RegistrationCount))
+			w.broker.DiscardUnretainedTestaments(slot)
+			w.core.NotifyTables(route.Op{Kind: route.OpSessionRevoked, Realm: s.Realm.Name, Session: s.ID})
+			w.core.SetEndReason(session.End{
+				Cause:  session.EndKilled,
+				Reason: wamp.ErrRevoked,
+				Text:   sessionRevokedText,
+			})
+			w.core.SendGoodbyeWithText(slot, wamp.ErrRevoked, sessionRevokedText, session.StateAwaitingGoodbye)
+			w.core.AwaitGoodbye(slot)
+		} else if x.rechecksUser(s.User()) {
+			w.core.Tail.OnRecheck(slot)
 			budget -= sweepSessionEndCost * (1 + w.authorization.rechecks.recheckUnawaited(slot))
-		} else if x.rechecksAll && s.role.Authorizer != nil {
-			budget -= sweepSessionEndCost * (1 + w.subscribers.Held(broker.Slot(slot)))
+		} else if x.rechecksAll && s.Role.Authorizer != nil {
+			budget -= sweepSessionEndCost * (1 + w.broker.HeldCount(slot))
 			w.authorization.rechecks.recheckInBackground(slot)
 		}
 	}
 
-	x.isDone = x.nextSessionSlot >= len(w.sessions.sessions)
+	x.isDone = x.nextSessionSlot >= len(w.core.Sessions.BySlot)
 	if x.isDone && x.recheck != nil {
 		w.authorization.rechecks.finishWork(x.recheck)
 	}
@@ -227,14 +231,14 @@ func whyRevoked(realms *route.Realms, realm *route.Realm, p *auth.Principal) str
 
 // refuseRevokedLogin aborts a login whose token is or may be revoked, and reports whether it did.
 func (w *Worker) refuseRevokedLogin(slot uint32, realm *route.Realm, p *auth.Principal) bool {
-	text := whyRevoked(w.config.Realms, realm, p)
+	text := whyRevoked(w.core.Config.Realms, realm, p)
 	if text == "" {
 		return false
 	}
 
-	w.stats.Denied++
-	w.sessions.sessions[slot].authID = p.AuthID // for the log
-	w.abortSession(slot, wamp.ErrRevoked, text)
+	w.core.Stats.Denied++
+	w.core.Sessions.BySlot[slot].AuthID = p.AuthID // for the log
+	w.core.AbortSession(slot, wamp.ErrRevoked, text)
 	return true
 }
 
@@ -246,7 +250,7 @@ func namesTokenAsUser(realm *route.Realm, kind route.QueryKind, args []any) bool
 		return false
 	}
 
-	authID, _ := stringArgumentAt(args, 0)
+	authID, _ := session.StringArgumentAt(args, 0)
 	return realm.CurrentAuth().IsSignedToken(authID)
 }
 
@@ -269,7 +273,7 @@ func parseRecheckArgs(q *route.Query, args []any, kwargs codec.Dict) (err, text 
 
 // parseRevokeArgs reads the authid or jti to revoke.
 func parseRevokeArgs(q *route.Query, args []any, _ codec.Dict) (err, text string) {
-	q.Name, _ = stringArgumentAt(args, 0)
+	q.Name, _ = session.StringArgumentAt(args, 0)
 	if q.Name == "" && len(args) > 0 {
 		if n, ok := args[0].(uint64); ok { // a token's subject and jti may be integers
 			q.Name = fmt.Sprint(n)

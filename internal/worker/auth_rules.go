@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -25,13 +26,13 @@ type authzCache struct {
 	ruleVerdicts        verdictCache                                   // the cached verdicts of the roles' rules
 	authorizerDecisions map[authorizerCacheKey]*cachedDecision         // the cached decisions of authorizers
 	crossbarDecisions   map[crossbarAuthorizerCacheKey]*cachedDecision // the same for realms that imitate Crossbar
-	quotasByRole        map[quotaKey]*roleQuota
+	quotasByRole        map[quotaKey]*session.RoleQuota
 }
 
 func (c *authzCache) init() {
 	c.ruleVerdicts = verdictCache{}
 	c.authorizerDecisions = map[authorizerCacheKey]*cachedDecision{}
-	c.quotasByRole = map[quotaKey]*roleQuota{}
+	c.quotasByRole = map[quotaKey]*session.RoleQuota{}
 	c.crossbarDecisions = map[crossbarAuthorizerCacheKey]*cachedDecision{}
 }
 
@@ -76,14 +77,14 @@ func (v verdictCache) get(k verdictKey) auth.Verdict {
 // session's identity or claims is not cached. It therefore cannot be applied to another session,
 // and per-user topics do not fill the cache.
 func (st *authorizationState) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
-	s := &st.sessions.sessions[slot]
-	rules := s.role.Rules
+	s := &st.sessions.BySlot[slot]
+	rules := s.Role.Rules
 	if rules == nil {
 		return auth.Verdict{Silent: true}
 	}
 
 	if rules.Personal(a) {
-		subject := st.credentials.subjectOf(slot)
+		subject := st.worker.core.Credentials.SubjectOf(slot)
 		if v, personal := rules.DecidePersonal(&subject, a, match, uri); personal {
 			return v
 		}
@@ -98,9 +99,9 @@ func (st *authorizationState) verdictOf(slot uint32, a auth.Action, match wamp.M
 // do everything. If the authorizer has to be called, ok is false, and m is dispatched again after
 // its response.
 func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) (disclose, ok bool) {
-	s := &w.sessions.sessions[slot]
-	if !s.role.Restricted() {
-		return s.realm.LikeCrossbar && s.realm.Disclosure == route.DiscloseOnRequest, true
+	s := &w.core.Sessions.BySlot[slot]
+	if !s.Role.Restricted() {
+		return s.Realm.LikeCrossbar && s.Realm.Disclosure == route.DiscloseOnRequest, true
 	}
 
 	v := w.authorization.verdictOf(slot, a, match, wamp.UnsafeString(m.URI))
@@ -109,21 +110,21 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 	}
 
 	err := wamp.ErrNotAuthorized
-	denier := deniedByRules
+	denier := session.DeniedByRules
 	var reason, detail, cause string
-	if v.Silent && s.defersToAuthorizer(permission{a, match, wamp.UnsafeString(m.URI)}) {
+	if v.Silent && s.DefersToAuthorizer(session.Permission{Action: a, Match: match, URI: wamp.UnsafeString(m.URI)}) {
 		d := w.authorization.authorizerDecision(slot, a, match, m)
 		if d == nil {
 			return false, false
 		}
 
 		v = d.Verdict
-		denier = deniedByAuthorizer
+		denier = session.DeniedByAuthorizer
 		if !v.Allowed {
 			reason = d.denialText()
 		}
 		if d.hasFailed || d.errorURI != "" {
-			denier = deniedByAuthorizerFailure
+			denier = session.DeniedByAuthorizerFailure
 			detail = d.failureCause()
 		}
 		if d.isException() {
@@ -136,49 +137,35 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 	}
 
 	if v.Allowed {
-		return v.Disclose && s.realm.Disclosure != route.DiscloseNever, true
+		return v.Disclose && s.Realm.Disclosure != route.DiscloseNever, true
 	}
 
-	w.countDenial(slot, a, match, wamp.UnsafeString(m.URI), denier, detail)
+	w.core.CountDenial(slot, a, match, wamp.UnsafeString(m.URI), denier, detail)
 
 	// An unacknowledged publication fails silently (PUB-04).
 	if a != auth.Publish || (m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge) {
-		if denier == deniedByRules {
+		if denier == session.DeniedByRules {
 			reason = w.denialText(slot, a, match, wamp.UnsafeString(m.URI))
 		}
-		prefix := errorPrefixByMessageType[m.Type]
+		prefix := session.ErrorPrefixByMessageType[m.Type]
 		// The client called a meta procedure that acts on a topic, and m.URI holds that topic.
 		if m.Type == wamp.Call && a != auth.Call {
 			prefix = permissionTextPrefix[a]
 		}
 
-		if s.state == stateOpen {
-			text := w.textWithQuotedName(prefix, m.URI, ": ", reason)
-			at := len(w.arena)
-			w.arena = codec.AppendErrorWithCause(w.arena, w.sessions.receivers[slot].serializer, m.Type, m.Request, err,
+		if s.State == session.StateOpen {
+			text := w.core.TextWithQuotedName(prefix, m.URI, ": ", reason)
+			at := len(w.core.Arena)
+			w.core.Arena = codec.AppendErrorWithCause(w.core.Arena, w.core.Sessions.Receivers[slot].Serializer, m.Type,
+				m.Request, err,
 				text, cause)
-			w.send(slot, at, true)
+			w.core.Send(slot, at, true)
 		}
 	}
 	return false, false
 }
 
-// defersToAuthorizer reports whether the session's authorizer decides about a permission to which
-// no rule applies. Otherwise the permission is denied.
-func (s *session) defersToAuthorizer(p permission) bool {
-	return s.role.Authorizer != nil && !auth.NeedsExactRule(p.action, p.uri) && !s.prefixNeedsRule(p.match, p.uri)
-}
-
-// prefixNeedsRule reports whether the session has an authorizer that must not decide about a
-// pattern, because it is a prefix that ends within a component. An authorizer that ignores the
-// match policy would take the prefix app.inbox.ann for ann's own topic, although it also covers
-// app.inbox.anna. Crossbar passes such prefixes to its authorizers, and so do realms like it.
-func (s *session) prefixNeedsRule(match wamp.Match, uri string) bool {
-	endsWithinComponent := match == wamp.Prefix && uri != "" && !strings.HasSuffix(uri, ".")
-	return endsWithinComponent && s.role.Authorizer != nil && !s.realm.LikeCrossbar
-}
-
-// partialPrefixText explains a denial that is due to prefixNeedsRule.
+// partialPrefixText explains a denial that is due to PrefixNeedsRule.
 const partialPrefixText = "end the prefix with a dot, because an authorizer decides only about whole components"
 
 var permissionTextPrefix = [auth.NumActions]string{
@@ -189,22 +176,22 @@ var permissionTextPrefix = [auth.NumActions]string{
 // denialText returns the cause and the remedy of a denial. The text is valid until the end of the
 // step.
 func (w *Worker) denialText(slot uint32, a auth.Action, match wamp.Match, uri string) string {
-	s := &w.sessions.sessions[slot]
-	rules := s.role.Rules
+	s := &w.core.Sessions.BySlot[slot]
+	rules := s.Role.Rules
 	reason := ""
 	switch {
 	case auth.NeedsExactRule(a, uri) && (rules == nil || !rules.AllowsExactly(a, uri)):
 		reason = "add the rule {uri: " + uri +
 			", allow: call} to the role, because only an exact rule can allow this procedure"
-	case s.prefixNeedsRule(match, uri) && w.authorization.verdictOf(slot, a, match, uri).Silent:
+	case s.PrefixNeedsRule(match, uri) && w.authorization.verdictOf(slot, a, match, uri).Silent:
 		reason = partialPrefixText
 	case rules != nil && rules.Personal(a):
-		subject := w.authorization.credentials.subjectOf(slot)
+		subject := w.core.Credentials.SubjectOf(slot)
 		reason = rules.Diagnose(&subject, a, match, uri)
 	}
 
 	reason = cmp.Or(reason, "add a rule to the role to allow it")
-	return w.textWithQuotedName("role ", wamp.UnsafeBytes(s.authRole), " is not authorized; ", reason)
+	return w.core.TextWithQuotedName("role ", wamp.UnsafeBytes(s.AuthRole), " is not authorized; ", reason)
 }
 
 // isGrantStillAllowed reports whether a session's current rules and claims still allow a
@@ -212,35 +199,100 @@ func (w *Worker) denialText(slot uint32, a auth.Action, match wamp.Match, uri st
 // authorizer. If no rule decides, the result is true in two cases: an authorizer allowed the action
 // under the same claims, or an authorizer has confirmed it during the token renewal. The result is
 // always false if a recheck has denied the grant.
-func (st *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
-	isPending := q.requestID != 0
-	if q.isDenied ||
-		(isPending && st.grants.isRequestDenied(q.slot, grant{permission{a, match, uri}, q.origin.options})) {
+func (st *authorizationState) isGrantStillAllowed(
+	q *session.WaitingRequest,
+	a auth.Action,
+	match wamp.Match,
+	uri string,
+) bool {
+	isPending := q.RequestID != 0
+	if q.IsDenied ||
+		(isPending &&
+			st.grants.isRequestDenied(q.Slot, session.Grant{
+				Permission: session.Permission{Action: a, Match: match, URI: uri},
+				Options:    q.Origin.Options,
+			})) {
 		return false
 	}
 
-	s := &st.sessions.sessions[q.slot]
-	role := s.role.Role
-	sameClaims := q.claims == st.credentials.claimsOf(q.slot)
-	if !role.Restricted() || (sameClaims && role == q.role) {
+	s := &st.sessions.BySlot[q.Slot]
+	role := s.Role.Role
+	sameClaims := q.Claims == st.worker.core.Credentials.ClaimsOf(q.Slot)
+	if !role.Restricted() || (sameClaims && role == q.Role) {
 		return true
 	}
 
-	switch v := st.verdictOf(q.slot, a, match, uri); {
+	switch v := st.verdictOf(q.Slot, a, match, uri); {
 	case !v.Silent:
 		return v.Allowed
 	case st.worker.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
 		return true
-	case !s.defersToAuthorizer(permission{a, match, uri}) || q.role.Authorizer == nil:
+	case !s.DefersToAuthorizer(session.Permission{Action: a, Match: match, URI: uri}) || q.Role.Authorizer == nil:
 		return false
 	case !sameClaims:
-		return q.tokenRenewal != nil && q.tokenRenewal.authorizerAllows[permission{a, match, uri}]
+		return q.IsRenewal && q.RenewalAllows[session.Permission{Action: a, Match: match, URI: uri}]
 	}
 
-	previousRules := q.role.Rules
+	previousRules := q.Role.Rules
 	if previousRules == nil {
 		return true
 	}
-	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: q.claims}}
+	subject := auth.Subject{AuthID: s.AuthID, Realm: s.Realm.Name, Values: &auth.ClaimIndex{Claims: q.Claims}}
 	return previousRules.DecideFor(&subject, a, match, uri).Silent
+}
+
+// quotaKey identifies a quota. The pages of a role have their own, because their defaults differ.
+type quotaKey struct {
+	role       *route.Role
+	isForPages bool
+}
+
+// quotaOf returns the quota of a role, and creates it for the role's first session.
+func (st *authorizationState) quotaOf(realm *route.Realm, r *route.Role, isForPages bool) *session.RoleQuota {
+	key := quotaKey{r, isForPages}
+	q := st.cache.quotasByRole[key]
+	if q == nil {
+		q = st.worker.core.NewQuota(realm, r, isForPages)
+		q.ReloadGeneration = st.reloadRecheck.reloadGeneration
+
+		st.cache.quotasByRole[key] = q
+	}
+	return q
+}
+
+// isAlwaysPermitted reports whether every session may perform an action without a rule in its role.
+// That is the case if the action concerns only the session itself, or if the procedure does its own
+// permission check: get_events, for example, checks the right to subscribe to the topic.
+func (w *Worker) isAlwaysPermitted(a auth.Action, match wamp.Match, uri []byte) bool {
+	switch string(uri) {
+	case wamp.TopicPosition, wamp.TopicLarge, wamp.TopicDrain:
+		return a == auth.Subscribe && match == wamp.Exact
+	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureLast, wamp.ProcedureRenew, wamp.ProcedureGetEvents:
+		return a == auth.Call
+	case wamp.ProcedurePresenceList, wamp.ProcedurePresenceUpdate:
+		// These procedures check the right to subscribe to their topic.
+		return a == auth.Call
+	case wamp.ProcedureRetainedClear, wamp.ProcedureRetainedList:
+		// These procedures check the permissions for their topics.
+		return a == auth.Call
+	case wamp.ProcedureFlushTestaments:
+		// A client that switches from a leaving node to another first removes its testaments on the
+		// leaving node.
+		return a == auth.Call && w.broker.IsNodeLeaving()
+	}
+	return false
+}
+
+// mayRegisterAuthProcedure reports whether a session may register a URI or pattern that matches an
+// authenticator or authorizer procedure. It returns true for all other registrations. A role
+// without rules or an authorizer qualifies only if the session belongs to a configured user.
+// Otherwise a rule must allow the registration. An authorizer's decision is not enough: a cached
+// one would let a client replace that authorizer while it restarts.
+func (w *Worker) mayRegisterAuthProcedure(slot uint32, match wamp.Match, uri string) bool {
+	s := &w.core.Sessions.BySlot[slot]
+	if (s.AuthSource == route.AuthStatic && !s.Role.Restricted()) ||
+		!w.core.Config.Realms.Policy().Guards(s.Realm.Name, match, uri) {
+		return true
+	}
+	return w.authorization.verdictOf(slot, auth.Register, match, uri).Allowed
 }

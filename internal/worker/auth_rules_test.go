@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -26,11 +27,11 @@ func TestAuthorizedAllocs(t *testing.T) {
 			`[16,1,{"acknowledge":true},"com.closed",`+routertest.SamplePayloadJSON+`]`)
 		refused := routertest.EncodeFromJSON(t, s, `[48,1,{},"com.closed"]`)
 		pattern := routertest.EncodeFromJSON(t, s, `[32,1,{"match":"prefix"},""]`)
-		b.ExpectEffectKinds(b.FeedMessage(c, granted), worker.FxFanout, worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(c, denied), worker.FxLogDenial)
-		b.ExpectEffectKinds(b.FeedMessage(c, acknowledged), worker.FxLogDenial, worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(c, refused), worker.FxLogDenial, worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(c, pattern), worker.FxLogDenial, worker.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(c, granted), session.FxFanout, session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(c, denied), session.FxLogDenial)
+		b.ExpectEffectKinds(b.FeedMessage(c, acknowledged), session.FxLogDenial, session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(c, refused), session.FxLogDenial, session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(c, pattern), session.FxLogDenial, session.FxSend)
 		for what, m := range map[string][]byte{
 			"a granted publish":     granted,
 			"one denied in silence": denied,
@@ -61,11 +62,12 @@ func TestVerdictsAreBounded(t *testing.T) {
 	c, _ := b.JoinRealm("ruled", wamp.JSON)
 	for i := range worker.MaxVerdicts + 100 {
 		b.ExpectEffectKinds(b.FeedMessage(c, fmt.Appendf(nil, `[16,%d,{"acknowledge":true},"com.closed.%d"]`, i+1, i)),
-			worker.FxLogDenial, worker.FxSend)
+			session.FxLogDenial, session.FxSend)
 	}
 	long := strings.Repeat("x", worker.MaxVerdictURI)
-	b.ExpectEffectKinds(b.FeedMessage(c, []byte(`[16,1,{},"com.closed.`+long+`"]`)), worker.FxLogDenial)
-	b.ExpectEffectKinds(b.FeedMessage(c, []byte(`[48,2,{},"com.closed.`+long+`"]`)), worker.FxLogDenial, worker.FxSend)
+	b.ExpectEffectKinds(b.FeedMessage(c, []byte(`[16,1,{},"com.closed.`+long+`"]`)), session.FxLogDenial)
+	b.ExpectEffectKinds(b.FeedMessage(c, []byte(`[48,2,{},"com.closed.`+long+`"]`)), session.FxLogDenial,
+		session.FxSend)
 	remembered := b.Worker.CachedURIs()
 	if n := len(remembered); n > worker.MaxVerdicts || n < 100 {
 		t.Errorf("%d verdicts are remembered, of %d at most", n, worker.MaxVerdicts)

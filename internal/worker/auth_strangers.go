@@ -3,7 +3,7 @@ package worker
 import (
 	"cmp"
 
-	"kleeblatt/broker"
+	"kleeblatt/internal/session"
 )
 
 // These sweeps run after a node that was not a peer has relayed from PostgreSQL. See
@@ -16,9 +16,7 @@ const undecidedSessionText = "this node may have missed a change of your permiss
 // realm.
 func NewMissedEventsSweep(realm string) *RevocationSweep {
 	return newRealmSweep(realm, func(w *Worker, slot uint32) {
-		if r := w.storeReaderOf(slot); r != nil {
-			r.ReportMissedEvents(w.now)
-		}
+		w.broker.ReportMissedEvents(slot)
 	})
 }
 
@@ -35,7 +33,7 @@ func NewUndecidedSessionsSweep(realm string) *RevocationSweep {
 // NewDistrustSweep returns a sweep that calls eventstore.Store.DistrustPositions.
 func NewDistrustSweep(realm string, untilByIssuer map[uint64]int64) *RevocationSweep {
 	return &RevocationSweep{step: func(w *Worker) bool {
-		w.eventRecovery.store.DistrustPositions(realm, untilByIssuer)
+		w.broker.EventStore().DistrustPositions(realm, untilByIssuer)
 		return true
 	}}
 }
@@ -43,14 +41,14 @@ func NewDistrustSweep(realm string, untilByIssuer map[uint64]int64) *RevocationS
 func newRealmSweep(realm string, visit func(w *Worker, slot uint32)) *RevocationSweep {
 	next := 0
 	return &RevocationSweep{step: func(w *Worker) bool {
-		budget := cmp.Or(w.config.StepLimit, sessionsPerSweepStep)
-		for ; budget > 0 && next < len(w.sessions.sessions); next++ {
+		budget := cmp.Or(w.core.Config.StepLimit, sessionsPerSweepStep)
+		for ; budget > 0 && next < len(w.core.Sessions.BySlot); next++ {
 			budget--
-			if s := &w.sessions.sessions[next]; s.state == stateOpen && s.realm.Name == realm {
-				budget -= sweepSessionEndCost * (1 + w.subscribers.Held(broker.Slot(next)))
+			if s := &w.core.Sessions.BySlot[next]; s.State == session.StateOpen && s.Realm.Name == realm {
+				budget -= sweepSessionEndCost * (1 + w.broker.HeldCount(uint32(next)))
 				visit(w, uint32(next))
 			}
 		}
-		return next >= len(w.sessions.sessions)
+		return next >= len(w.core.Sessions.BySlot)
 	}}
 }

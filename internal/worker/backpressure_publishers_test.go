@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -17,7 +18,7 @@ func TestOverloadPausesOnlyHeavyPublishers(t *testing.T) {
 		"other node":   {1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cluster := routertest.New(t, 2, 2, 0, worker.Limits{})
+			cluster := routertest.New(t, 2, 2, 0, session.Limits{})
 			heavy := cluster.Join("heavy", at.node, at.worker, wamp.JSON)
 			light := cluster.Join("light", at.node, at.worker, wamp.JSON)
 			for _, name := range []string{"s1", "s2", "s3", "s4"} {

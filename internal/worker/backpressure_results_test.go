@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -27,7 +28,7 @@ type download struct {
 func eachDownload(t *testing.T, test func(t *testing.T, d *download)) {
 	for name, at := range map[string][2]int{"worker": {0, 0}, "node": {0, 1}, "cluster": {1, 1}} {
 		t.Run(name, func(t *testing.T) {
-			c := routertest.New(t, 2, 2, 0, worker.Limits{})
+			c := routertest.New(t, 2, 2, 0, session.Limits{})
 			d := &download{
 				c, c.Join("caller", 0, 0, wamp.JSON), c.Join("callee", at[0], at[1], wamp.JSON),
 				c.Join("other", 0, 0, wamp.JSON),
@@ -138,7 +139,7 @@ func TestRejectedProgressiveResult(t *testing.T) {
 			b.FeedMessage(callee, part)
 		}
 		fx := b.Step(worker.Input{Kind: worker.InOutboxPressure, Conn: caller, Level: outboxFull, Token: token})
-		reset := slices.ContainsFunc(fx, func(e worker.Effect) bool { return e.Kind == worker.FxResetConnection })
+		reset := slices.ContainsFunc(fx, func(e session.Effect) bool { return e.Kind == session.FxResetConnection })
 		if reset != overtaken || (!overtaken && !strings.Contains(string(fx[0].Bytes), "limits.outbox")) {
 			t.Errorf("overtaken %v: reset %v, first message %s", overtaken, reset, fx[0].Bytes)
 		}
@@ -146,9 +147,9 @@ func TestRejectedProgressiveResult(t *testing.T) {
 }
 
 // lastSent returns the last message among the effects.
-func lastSent(fx []worker.Effect) (msg string) {
+func lastSent(fx []session.Effect) (msg string) {
 	for _, e := range fx {
-		if e.Kind == worker.FxSend {
+		if e.Kind == session.FxSend {
 			msg = string(e.Bytes)
 		}
 	}
@@ -193,14 +194,14 @@ func TestProgressiveCallsHaveAReserve(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	const features = `{"features":{"progressive_call_invocations":true,"call_canceling":true,"payload_passthru_mode":true}}`
 	b.HelloDetails = `{"roles":{"caller":` + features + `,"callee":` + features + `}}`
-	call := func(c worker.Conn, id int) bool {
+	call := func(c session.Conn, id int) bool {
 		return strings.HasPrefix(
 			lastSent(b.FeedMessage(c, fmt.Appendf(nil, `[48,%d,{"progress":true,"x_long":"%s"},"a.b",["x"]]`,
 				id, strings.Repeat("x", 8000)))), "[68,")
 	}
 	b.Join(wamp.JSON, `[64,1,{},"a.b"]`)
 	b.JoinRealm("r2", wamp.JSON, `[64,1,{},"a.b"]`)
-	var sessions []worker.Conn
+	var sessions []session.Conn
 	for full := false; !full && len(sessions) < 200; {
 		c, _ := b.Join(wamp.JSON)
 		sessions = append(sessions, c)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -19,7 +20,7 @@ type waitScene struct {
 }
 
 func newWaitScene(t *testing.T, viewerNode, minReadRate int) waitScene {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{MinReadRate: minReadRate})
+	c := routertest.New(t, 2, 1, 0, session.Limits{MinReadRate: minReadRate})
 	for _, n := range c.Nodes {
 		n.Workers[0].SetOutboxBytes(40_000)
 	}
@@ -46,7 +47,7 @@ func (s waitScene) pass(d time.Duration, reads bool) {
 	const step = 50 * time.Millisecond
 	for range d / step {
 		if reads {
-			s.report(worker.OutboxDraining)
+			s.report(session.OutboxDraining)
 		}
 		s.Now += int64(step)
 		s.FeedAllWorkers(worker.Input{Kind: worker.InTick})
@@ -70,9 +71,9 @@ func TestWhoIsWaitedFor(t *testing.T) {
 	}
 	publishToNobody := func(s waitScene) { s.publish("a.unheard") }
 
-	keeping := []uint8{worker.OutboxKeepingPace}
-	lagging := []uint8{worker.OutboxLagging}
-	laggingInBurst := []uint8{worker.OutboxInBurst, worker.OutboxLagging}
+	keeping := []uint8{session.OutboxKeepingPace}
+	lagging := []uint8{session.OutboxLagging}
+	laggingInBurst := []uint8{session.OutboxInBurst, session.OutboxLagging}
 	for name, c := range map[string]struct {
 		minReadRate int
 		before      func(waitScene)
@@ -106,7 +107,7 @@ func TestWhoIsWaitedFor(t *testing.T) {
 					c.before(s)
 				}
 
-				s.report(append(c.pace, worker.OutboxHalfFull)...)
+				s.report(append(c.pace, session.OutboxHalfFull)...)
 				s.SendAndSettle(s.backend, `[16,1,{},"a.feed"]`)
 				for elapsed := range 6 {
 					if s.backend.Paused != c.waits {
@@ -121,7 +122,7 @@ func TestWhoIsWaitedFor(t *testing.T) {
 					t.Errorf("the reported pause is %+v", pause)
 				}
 
-				s.report(worker.OutboxDrained)
+				s.report(session.OutboxDrained)
 				pause = s.Nodes[0].Workers[0].LongestPublisherPause(s.Now)
 				if s.backend.Paused || pause.Publisher != 0 || s.viewer.Node.Workers[0].Stats().SlowSessions != 0 {
 					t.Errorf("the viewer has caught up, but is still waited for or counted as slow: %+v", pause)
@@ -139,7 +140,7 @@ func TestPauseLastsWhileTheSubscriberHasCredit(t *testing.T) {
 			if isTransfer {
 				s.publish("a.feed")
 			}
-			s.report(worker.OutboxKeepingPace, worker.OutboxHalfFull)
+			s.report(session.OutboxKeepingPace, session.OutboxHalfFull)
 			s.SendAndSettle(s.backend, `[16,1,{},"a.feed"]`)
 
 			s.pass(2*time.Second, false)
@@ -147,7 +148,7 @@ func TestPauseLastsWhileTheSubscriberHasCredit(t *testing.T) {
 				t.Errorf("node %d: the backend was resumed although the viewer keeps pace", node)
 			}
 
-			s.report(worker.OutboxLagging)
+			s.report(session.OutboxLagging)
 			s.pass(900*time.Millisecond, false)
 			if s.backend.Paused != isTransfer {
 				t.Errorf("node %d, transfer %v: paused is %v after the viewer began to lag",
@@ -168,7 +169,7 @@ func TestTransferWaitsBetweenTheStepsOfASlowReader(t *testing.T) {
 		s := newWaitScene(t, node, 0)
 		s.publish("a.feed")
 		for round := range 3 {
-			s.report(worker.OutboxLagging, worker.OutboxHalfFull)
+			s.report(session.OutboxLagging, session.OutboxHalfFull)
 			s.SendAndSettle(s.backend, `[16,1,{},"a.feed"]`)
 			if round > 0 {
 				s.pass(2500*time.Millisecond, false)
@@ -176,10 +177,10 @@ func TestTransferWaitsBetweenTheStepsOfASlowReader(t *testing.T) {
 			if !s.backend.Paused {
 				t.Fatalf("node %d, round %d: the transfer does not wait for the next step", node, round)
 			}
-			s.report(worker.OutboxDraining, worker.OutboxDrained)
+			s.report(session.OutboxDraining, session.OutboxDrained)
 		}
 
-		s.report(worker.OutboxLagging, worker.OutboxHalfFull)
+		s.report(session.OutboxLagging, session.OutboxHalfFull)
 		s.SendAndSettle(s.backend, `[16,1,{},"a.feed"]`)
 		s.pass(3500*time.Millisecond, false)
 		if s.backend.Paused {
@@ -192,7 +193,7 @@ func TestRoleThatIsNeverWaitedForPausesNoCallerOrCallee(t *testing.T) {
 	for rate, waits := range map[int]bool{0: true, route.ReadRateNever: false} {
 		s := newWaitScene(t, 1, rate)
 		s.SendAndSettle(s.viewer, `[64,2,{},"a.page"]`)
-		s.report(worker.OutboxKeepingPace, worker.OutboxHalfFull)
+		s.report(session.OutboxKeepingPace, session.OutboxHalfFull)
 		s.SendAndSettle(s.backend, `[48,1,{},"a.page"]`)
 		if s.backend.Paused != waits {
 			t.Errorf("rate %d: the caller is paused: %v", rate, s.backend.Paused)
@@ -201,7 +202,7 @@ func TestRoleThatIsNeverWaitedForPausesNoCallerOrCallee(t *testing.T) {
 		s = newWaitScene(t, 1, rate)
 		s.SendAndSettle(s.backend, `[64,1,{},"a.export"]`)
 		s.SendAndSettle(s.viewer, `[48,2,{"receive_progress":true},"a.export"]`)
-		s.report(worker.OutboxKeepingPace, worker.OutboxHalfFull)
+		s.report(session.OutboxKeepingPace, session.OutboxHalfFull)
 		s.SendAndSettle(s.backend, `[70,1,{"progress":true},[1]]`)
 		if s.backend.Paused != waits {
 			t.Errorf("rate %d: the callee is paused: %v", rate, s.backend.Paused)
@@ -212,7 +213,7 @@ func TestRoleThatIsNeverWaitedForPausesNoCallerOrCallee(t *testing.T) {
 func TestPausedBrowserHearsFromItsNode(t *testing.T) {
 	s := newWaitScene(t, 1, 0)
 	s.SendAndSettle(s.backend, `[32,1,{},"kleeblatt.session.on_large"]`)
-	s.report(worker.OutboxKeepingPace, worker.OutboxHalfFull)
+	s.report(session.OutboxKeepingPace, session.OutboxHalfFull)
 	s.SendAndSettle(s.backend, `[16,2,{},"a.feed"]`)
 
 	countNotices := func(d time.Duration) (count int) {
@@ -229,7 +230,7 @@ func TestPausedBrowserHearsFromItsNode(t *testing.T) {
 		t.Errorf("%d signs of life in 5 s: %q", n, s.backend.Received)
 	}
 
-	s.report(worker.OutboxDrained)
+	s.report(session.OutboxDrained)
 	if n := countNotices(5 * time.Second); n != 0 {
 		t.Errorf("%d signs of life after the pause", n)
 	}
@@ -240,7 +241,7 @@ func TestEndedSessionDoesNotCountAsSlow(t *testing.T) {
 	s := newWaitScene(t, 0, 0)
 	s.FeedAllWorkers(worker.Input{Kind: worker.InDrain})
 	s.Settle()
-	s.report(worker.OutboxLagging)
+	s.report(session.OutboxLagging)
 	s.DisconnectAll()
 
 	if n := s.viewer.Node.Workers[0].Stats().SlowSessions; n != 0 {
@@ -266,16 +267,16 @@ func TestBurstWaitsForAllOfItsSubscribers(t *testing.T) {
 				second.viewer = first.Join("second", nodes[1], 0, wamp.JSON)
 				first.SendAndSettle(second.viewer, `[32,1,{},"a.feed"]`)
 				if c.wasBehind {
-					second.report(worker.OutboxLagging, worker.OutboxHalfFull)
+					second.report(session.OutboxLagging, session.OutboxHalfFull)
 				}
 
-				first.report(worker.OutboxInBurst, worker.OutboxKeepingPace, worker.OutboxHalfFull)
+				first.report(session.OutboxInBurst, session.OutboxKeepingPace, session.OutboxHalfFull)
 				first.publish("a.feed")
 				first.pass(5*time.Second, true)
-				first.report(worker.OutboxDrained)
+				first.report(session.OutboxDrained)
 				first.pass(c.gap, false)
 
-				second.report(worker.OutboxLagging, worker.OutboxHalfFull)
+				second.report(session.OutboxLagging, session.OutboxHalfFull)
 				second.publish("a.feed")
 				if got := second.backend.Paused; got != c.waits {
 					t.Errorf("the backend waits for the second viewer: %t, want %t", got, c.waits)

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -42,7 +43,7 @@ func BenchmarkPublishFrom(b *testing.B) {
 }
 
 // publishes is the loop of most benchmarks.
-func publishes(b *testing.B, x *routertest.Bench, pub worker.Conn, m []byte) {
+func publishes(b *testing.B, x *routertest.Bench, pub session.Conn, m []byte) {
 	if len(x.FeedMessage(pub, m)) == 0 {
 		b.Fatal("the publication has no receiver")
 	}
@@ -142,12 +143,12 @@ func BenchmarkChurn(b *testing.B) {
 }
 
 // subscriptionID subscribes and returns the id, which is stable for the topic.
-func subscriptionID(x *routertest.Bench, c worker.Conn, topic string) uint64 {
+func subscriptionID(x *routertest.Bench, c session.Conn, topic string) uint64 {
 	x.ApplyProposals(x.FeedMessage(c, codec.AppendSubscribe(nil, wamp.MsgPack, 1, topic, wamp.Exact)))
 	var parser codec.Parser
 	var m codec.Message
 	for i := range x.Effects {
-		if x.Effects[i].Kind == worker.FxSend && parser.Parse(wamp.MsgPack, x.Effects[i].Bytes, &m) == nil &&
+		if x.Effects[i].Kind == session.FxSend && parser.Parse(wamp.MsgPack, x.Effects[i].Bytes, &m) == nil &&
 			m.Type == wamp.Subscribed {
 			return m.ID
 		}
@@ -187,7 +188,7 @@ func BenchmarkForward(b *testing.B) {
 		f.From = wire.Identity{Session: 99, AuthID: []byte("joe"), AuthRole: []byte("anonymous")}
 		f.Payload = codec.Payload{N: 1, Raw: []byte{0x91, 0x01}}
 		bytes := wire.AppendFrame(nil, &f)
-		x.ExpectEffectKinds(x.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}), worker.FxFanout)
+		x.ExpectEffectKinds(x.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes}), session.FxFanout)
 		b.ReportAllocs()
 		for b.Loop() {
 			x.Step(worker.Input{Kind: worker.InFrame, Node: 3, Bytes: bytes})

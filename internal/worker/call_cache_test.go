@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // With per-topic histories, a reload empties the caches of all realms. That must not make an
@@ -15,7 +15,7 @@ import (
 func TestCallAfterReloadReachesTheCurrentCallee(t *testing.T) {
 	histories := route.TopicHistories{{Match: wamp.Prefix, Pattern: "room.", TopicLimits: route.TopicLimits{Events: 5}}}
 	configs := []route.RealmConfig{{Name: "r", TopicHistories: histories}}
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	caller := c.Join("caller", 0, 0, wamp.JSON)
 	first := c.Join("first", 0, 0, wamp.JSON)
 	second := c.Join("second", 0, 0, wamp.JSON)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -33,7 +34,7 @@ type replicas struct {
 }
 
 func newReplicas(t *testing.T, options string, behaviors ...string) *replicas {
-	r := &replicas{Cluster: routertest.New(t, 2, 2, 0, worker.Limits{}), behaviors: behaviors}
+	r := &replicas{Cluster: routertest.New(t, 2, 2, 0, session.Limits{}), behaviors: behaviors}
 	r.invocations = make([]int, len(behaviors))
 	r.caller = r.Join("caller", 0, 0, wamp.JSON)
 	for i := range behaviors {
@@ -308,14 +309,14 @@ func TestSickCalleeAllocs(t *testing.T) {
 	var request, invocation uint64
 	callAndTimeOut := func() {
 		request++
-		b.ExpectEffectKinds(b.FeedMessage(caller, call.at(request)), worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(caller, cancel.at(request)), worker.FxSend, worker.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(caller, call.at(request)), session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(caller, cancel.at(request)), session.FxSend, session.FxSend)
 	}
 	callHealthy := func() {
 		request++
 		invocation++
-		b.ExpectEffectKinds(b.FeedMessage(caller, call.at(request)), worker.FxSend)
-		b.ExpectEffectKinds(b.FeedMessage(healthy, yield.at(invocation)), worker.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(caller, call.at(request)), session.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(healthy, yield.at(invocation)), session.FxSend)
 	}
 	for range 5 {
 		callAndTimeOut()

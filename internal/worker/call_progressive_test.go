@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -14,7 +15,7 @@ import (
 // The memory of progressive calls is bounded per session. Other sessions are unaffected, and
 // finished calls free their share.
 func TestProgressiveCallsAreBoundedPerSession(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	open := func(name string, node int) *routertest.Client {
 		conn := c.Connect(name, node, 0, wamp.JSON, 0)
 		conn.Send(`[1,"r",` + routertest.EveryFeature + `]`)

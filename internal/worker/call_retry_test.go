@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // A call reaches an available callee on any node, however many are busy or unavailable. It fails
@@ -17,7 +17,7 @@ func TestCallSkipsBusyAndUnavailableCallees(t *testing.T) {
 	for _, place := range []struct{ nodes, workers int }{{1, 1}, {1, 2}, {2, 1}, {2, 2}} {
 		for _, invoke := range []string{"first", "last", "roundrobin", "random"} {
 			t.Run(fmt.Sprintf("%s on %dx%d", invoke, place.nodes, place.workers), func(t *testing.T) {
-				c := routertest.New(t, place.nodes, place.workers, 0, worker.Limits{})
+				c := routertest.New(t, place.nodes, place.workers, 0, session.Limits{})
 				a := c.Join("a", 0, 0, wamp.JSON)
 				var all []*routertest.Client
 				for i := range callees {

@@ -12,7 +12,6 @@ import (
 	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 func privateOf(procedure string) string { return wamp.RunPrefix + procedure + ".n1" }
@@ -149,7 +148,7 @@ func TestHooksMatchThePrivateProcedureAsSent(t *testing.T) {
 	matched := auth.ActionsOf(auth.Publish)
 	uris := routertest.MustCompileRules(auth.Rule{URI: "ai.a", Allow: matched},
 		auth.Rule{URI: privateOf("ai.b"), Allow: matched})
-	w := &tokenWorld{Cluster: clusterWithHooks(t, 1, &worker.InstalledHook{Hook: refuse, URIs: uris})}
+	w := &tokenWorld{Cluster: clusterWithHooks(t, 1, &hook.Installed{Hook: refuse, URIs: uris})}
 	a := w.Join("a", 0, 0, wamp.JSON)
 	w.SendAndSettle(a, `[48,1,{},"`+privateOf("ai.a")+`"]`, `[48,2,{},"`+privateOf("ai.b")+`"]`)
 	w.expect(a, `[8,48,1,{},"`+wamp.ErrNoSuchProcedure, `[8,48,2,…plugin hook`)

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 const ownerOption = `"x_owner":"0123456789abcdef0123456789abcdef"`
@@ -77,7 +77,7 @@ func TestNoCallFailsInTakeover(t *testing.T) {
 
 func moveWhileCalled(t *testing.T, seed uint64, register string) {
 	const nodes, workers = 3, 2
-	c := routertest.New(t, nodes, workers, seed, worker.Limits{})
+	c := routertest.New(t, nodes, workers, seed, session.Limits{})
 	random := rand.New(rand.NewPCG(seed, 0))
 	c.Now = int64(time.Second)
 	var callers []*routertest.Client
@@ -119,7 +119,7 @@ func moveWhileCalled(t *testing.T, seed uint64, register string) {
 // startTakeover returns a one-node cluster in which calls go to next, which has not got REGISTERED
 // yet.
 func startTakeover(t *testing.T) (c *routertest.Cluster, old, next, caller *routertest.Client) {
-	c = routertest.New(t, 1, 1, 0, worker.Limits{})
+	c = routertest.New(t, 1, 1, 0, session.Limits{})
 	old, next, caller = joinAt(c, "old", 0, 0), joinAt(c, "new", 0, 0), joinAt(c, "caller", 0, 0)
 	old.Send(`[64,1,{` + ownerOption + `},"org.a"]`)
 	c.Settle()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -69,7 +70,7 @@ func TestErrorTextsNameURICauseAndRemedy(t *testing.T) {
 		},
 		{`[66,1,55]`, []string{wamp.ErrNoSuchRegistration, "no registration 55"}},
 	} {
-		cluster := routertest.New(t, 1, 1, 0, worker.Limits{})
+		cluster := routertest.New(t, 1, 1, 0, session.Limits{})
 		cluster.SendAndSettle(cluster.Join("other", 0, 0, wamp.JSON), `[64,1,{},"com.taken"]`)
 		a := cluster.Join("a", 0, 0, wamp.JSON)
 		cluster.SendAndSettle(a, c.request)
@@ -121,7 +122,7 @@ func TestRefusedCallsAllocateNothing(t *testing.T) {
 	b.FeedMessage(1, []byte(`[1,"r",{"roles":{"caller":{}}}]`))
 	call := []byte(`[48,1,{},"com.example.tpyo"]`)
 	in := worker.Input{Kind: worker.InMessage, Conn: 1, Bytes: call}
-	var out []worker.Effect
+	var out []session.Effect
 	if n := testing.AllocsPerRun(1000, func() { out = b.Worker.Step(&in, out[:0]) }); n != 0 {
 		t.Errorf("a refused call allocates %v times", n)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -18,7 +19,7 @@ func Example() {
 		panic(err)
 	}
 	tbl := tables.New(tables.Config{NodeName: "n1", Key: []byte("secret"), Realms: realms})
-	w := worker.NewWorker(worker.WorkerConfig{
+	w := worker.NewWorker(session.Config{
 		Count:  1,
 		Node:   "n1",
 		Realms: realms,
@@ -43,16 +44,16 @@ func Example() {
 	step = func(in worker.Input) {
 		for _, e := range w.Step(&in, nil) {
 			switch e.Kind {
-			case worker.FxSend:
+			case session.FxSend:
 				fmt.Printf("%d gets message %s\n", e.Conn, e.Bytes[1:3])
-			case worker.FxFanout:
+			case session.FxFanout:
 				fmt.Printf("%d get message %s\n", e.Conns, e.Bytes[1:3])
-			case worker.FxPropose:
+			case session.FxPropose:
 				apply(*e.Op, e.Token)
 			}
 		}
 	}
-	for conn := worker.Conn(1); conn <= 2; conn++ {
+	for conn := session.Conn(1); conn <= 2; conn++ {
 		step(worker.Input{Kind: worker.InOpened, Conn: conn, Serializer: wamp.JSON})
 		step(worker.Input{
 			Kind:  worker.InMessage,

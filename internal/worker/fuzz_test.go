@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
@@ -96,11 +97,11 @@ func randomHook() hookFunc {
 // and the harness checks that each connection closes once and gets nothing after its last message.
 func playChaos(t testing.TB, script []byte) {
 	c := routertest.New(t, 2, 2, 1,
-		worker.Limits{Calls: 4, Subscriptions: 4, Registrations: 4, Sessions: 16, Waiting: 3})
+		session.Limits{Calls: 4, Subscriptions: 4, Registrations: 4, Sessions: 16, Waiting: 3})
 	for _, w := range c.Nodes[1].Workers {
-		w.SetHooks([]*worker.InstalledHook{
-			{Hook: randomHook(), Counts: new(worker.HookCounts)},
-			{Hook: randomHook(), Open: true, Counts: new(worker.HookCounts)},
+		w.SetHooks([]*hook.Installed{
+			{Hook: randomHook(), Counts: new(hook.Counts)},
+			{Hook: randomHook(), Open: true, Counts: new(hook.Counts)},
 		})
 	}
 	var conns []*routertest.Client

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"testing"
 
+	"kleeblatt/broker"
 	"kleeblatt/broker/history"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -15,7 +17,7 @@ import (
 // A history holds its own subscription while it records, independently of clients, and keeps its
 // events until it is dropped.
 func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	n := c.Nodes[0]
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 0, 0, wamp.JSON)
@@ -26,8 +28,8 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	}
 	entry := func() *topics.Entry { return n.Realms.Get("r").Cell.Load().Broker.Get(topics.Key{Topic: "t"}) }
 	kept := func() int { return len(history.ParseEvents(n.Workers[0].AppendHistory(nil, "r", h))) }
-	sendCommand(worker.HistoryStart)
-	sendCommand(worker.HistoryStart)
+	sendCommand(broker.HistoryStart)
+	sendCommand(broker.HistoryStart)
 	if entry() == nil {
 		t.Fatal("the history has no subscription")
 	}
@@ -40,22 +42,22 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	if entry() == nil || kept() != 3 {
 		t.Fatalf("%d events are kept", kept())
 	}
-	sendCommand(worker.HistoryStop)
+	sendCommand(broker.HistoryStop)
 	publish(4)
 	if entry() != nil || kept() != 3 {
 		t.Errorf("the history is still subscribed, or has %d events instead of 3", kept())
 	}
-	sendCommand(worker.HistoryStart)
+	sendCommand(broker.HistoryStart)
 	publish(5)
 	if kept() != 4 {
 		t.Errorf("%d events are kept", kept())
 	}
-	sendCommand(worker.HistoryDrop)
+	sendCommand(broker.HistoryDrop)
 	if entry() != nil || kept() != 0 || n.Workers[0].RecordingHistories() != 0 {
 		t.Error("the dropped history still exists")
 	}
-	n.Feed(0, worker.Input{Kind: worker.InHistoryCommand, Realm: "r", History: h, Level: worker.HistoryStart})
-	sendCommand(worker.HistoryDrop) // before the tables have responded
+	n.Feed(0, worker.Input{Kind: worker.InHistoryCommand, Realm: "r", History: h, Level: broker.HistoryStart})
+	sendCommand(broker.HistoryDrop) // before the tables have responded
 	if entry() != nil || n.Workers[0].RecordingHistories() != 0 {
 		t.Error("the dropped history's subscription has returned")
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -34,26 +34,6 @@ const (
 	maxHookTextBytes = 1 << 10
 )
 
-// InstalledHook is one worker's instance of a hook, with its configuration.
-type InstalledHook struct {
-	Name   string
-	Hook   hook.Hook
-	Realms []string // the realm names and templates that the hook applies to; nil: all
-	// URIs selects the topics and procedures that the hook applies to. A URI is selected if these
-	// rules allow publishing to it, even if the message is a call. nil selects all URIs.
-	URIs       *auth.Rules
-	Open       bool         // fail open: a message passes if the hook fails on it
-	ReportOnly bool         // the hook's verdicts are counted and logged, but not enforced
-	Clock      func() int64 // the nanosecond clock that times the hook; nil if it is not timed
-	Counts     *HookCounts  // the hook's counters, which only the worker may access
-}
-
-// HookCounts counts the calls of a hook and their outcomes.
-type HookCounts struct {
-	Calls, Refused, Dropped, Replaced, Failed uint64
-	Time                                      int64 // the total time spent in the hook, in nanoseconds
-}
-
 // HookReport describes a hook's verdict for the log.
 type HookReport struct {
 	HookName   string // the hook's name
@@ -69,16 +49,6 @@ type HookReport struct {
 	AuthID      string
 }
 
-// hookOutcome is the combined result of all hooks for one message.
-type hookOutcome uint8
-
-const (
-	hookPassed hookOutcome = iota // no hook stopped the message, but one may have replaced its payload
-	hookRefused
-	hookDropped
-	hookEndedSession // the session has reached maxHookFailures
-)
-
 // hookFailures counts the messages of one session that have made a hook fail in the current period
 // of hookFailureWindow.
 type hookFailures struct {
@@ -90,12 +60,12 @@ type hookFailures struct {
 type hookRunner struct {
 	// installedHooks holds the installed hooks. It is nil if there are none, so that callers need
 	// only one comparison to skip them.
-	installedHooks []*InstalledHook
+	installedHooks []*hook.Installed
 	failuresBySlot map[uint32]hookFailures // the recent hook failures that each open session has caused, by slot
 	reports        []HookReport            // the verdicts that the current step logs
 
 	worker   *Worker
-	sessions *sessionTable // the worker's sessions, which the runner only reads
+	sessions *session.Table // the worker's sessions, which the runner only reads
 
 	message hook.Message // the current message as hooks see it
 	// buffers for the MessagePack form of a message in another serializer
@@ -104,11 +74,9 @@ type hookRunner struct {
 }
 
 // installHooks replaces the hooks.
-func (h *hookRunner) installHooks(all []*InstalledHook) {
-	h.installedHooks = nil
-	if len(all) > 0 {
-		h.installedHooks = all
-	}
+func (h *hookRunner) installHooks(all []*hook.Installed) {
+	h.installedHooks = all
+	h.worker.core.HasHooks = len(all) > 0
 }
 
 // clearReports discards the reports of the previous step.
@@ -131,13 +99,13 @@ func (h *hookRunner) runHooks(
 	kind hook.Kind,
 	target, options []byte,
 	payload *codec.Payload,
-) (outcome hookOutcome, uri, text string) {
-	s := &h.sessions.sessions[slot]
+) (outcome session.HookOutcome, uri, text string) {
+	s := &h.sessions.BySlot[slot]
 	var invalid error
 	prepared := false
 
 	for _, installed := range h.installedHooks {
-		if !h.hookApplies(installed, s.realm, target) {
+		if !h.hookApplies(installed, s.Realm, target) {
 			continue
 		}
 
@@ -155,25 +123,25 @@ func (h *hookRunner) runHooks(
 		}
 
 		if v.Failed && h.endSessionAtFailureLimit(slot) {
-			return hookEndedSession, "", ""
+			return session.HookEndedSession, "", ""
 		}
 
 		switch v.Action {
 		case hook.Refuse:
-			h.recordDenial(slot, kind, target, deniedByHook, installed.Name)
-			return hookRefused, v.Error, v.Text
+			h.recordDenial(slot, kind, target, session.DeniedByHook, installed.Name)
+			return session.HookRefused, v.Error, v.Text
 		case hook.Drop:
-			h.recordDenial(slot, kind, target, droppedByHook, installed.Name)
-			return hookDropped, "", ""
+			h.recordDenial(slot, kind, target, session.DroppedByHook, installed.Name)
+			return session.HookDropped, "", ""
 		case hook.Replace:
 			*payload = replacement
 		}
 	}
-	return hookPassed, "", ""
+	return session.HookPassed, "", ""
 }
 
 // hookApplies reports whether a hook is configured for that realm and URI.
-func (h *hookRunner) hookApplies(installed *InstalledHook, realm *route.Realm, uri []byte) bool {
+func (h *hookRunner) hookApplies(installed *hook.Installed, realm *route.Realm, uri []byte) bool {
 	if installed.URIs != nil && !h.rulesMatchURI(installed.URIs, uri) {
 		return false
 	}
@@ -193,14 +161,14 @@ func (h *hookRunner) hookApplies(installed *InstalledHook, realm *route.Realm, u
 // MessagePack cannot represent one of its values, so MessagePack receivers would not get it either,
 // or the payload has a duplicate key.
 func (h *hookRunner) prepareMessage(slot uint32, kind hook.Kind, target, options []byte, p codec.Payload) (err error) {
-	s := &h.sessions.sessions[slot]
+	s := &h.sessions.BySlot[slot]
 	_, unixMillis := h.now()
 	h.message = hook.Message{
 		Kind:    kind,
-		Session: s.id,
-		Realm:   s.realm.Name,
-		AuthID:  s.authID,
-		Role:    s.authRole,
+		Session: s.ID,
+		Realm:   s.Realm.Name,
+		AuthID:  s.AuthID,
+		Role:    s.AuthRole,
 		URI:     target,
 		Options: options,
 		Payload: p.Raw,
@@ -208,12 +176,12 @@ func (h *hookRunner) prepareMessage(slot uint32, kind hook.Kind, target, options
 	}
 	m := &h.message
 
-	if cap(h.msgpackPayloadBuffer) > maxReusedArenaBytes {
+	if cap(h.msgpackPayloadBuffer) > session.MaxReusedArenaBytes {
 		h.msgpackPayloadBuffer = nil
 	}
 
-	if from := h.sessions.receivers[slot].serializer; from != wamp.MsgPack {
-		transcoder := &h.worker.transcoding.transcoder
+	if from := h.sessions.Receivers[slot].Serializer; from != wamp.MsgPack {
+		transcoder := &h.worker.core.Transcoding.Transcoder
 		if len(options) > len("{}") || (from == wamp.CBOR && len(options) > 1) {
 			h.msgpackOptionsBuffer, err = transcoder.TranscodeValue(h.msgpackOptionsBuffer[:0], from, wamp.MsgPack,
 				options)
@@ -259,7 +227,7 @@ func isNonEmptyMap(msgpack []byte) bool {
 // replacement payload is returned in the session's serializer.
 func (h *hookRunner) callHook(
 	slot uint32,
-	installed *InstalledHook,
+	installed *hook.Installed,
 	invalid error,
 ) (v hook.Verdict, replacement codec.Payload) {
 	n := installed.Counts
@@ -313,12 +281,12 @@ func (h *hookRunner) callHook(
 // sent it. It returns a copy, because the hook may reuse the memory of b in its next call. Later
 // hooks see the new payload, unless reportOnly is set.
 func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bool) (p codec.Payload, err error) {
-	if longest := h.sessions.sessions[slot].role.maxRoleMessageBytes; len(b) > longest {
+	if longest := h.sessions.BySlot[slot].Role.MaxRoleMessageBytes; len(b) > longest {
 		return p, errors.New("its size of " + strconv.Itoa(len(b)) +
 			" bytes exceeds this session's message size limit of " + strconv.Itoa(longest))
 	}
 
-	arena := &h.worker.arena
+	arena := &h.worker.core.Arena
 	at := len(*arena)
 	*arena = append(*arena, b...)
 	p, err = codec.ParsePayload(wamp.MsgPack, (*arena)[at:len(*arena):len(*arena)])
@@ -327,9 +295,9 @@ func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bo
 	}
 
 	msgpack := p.Raw
-	if to := h.sessions.receivers[slot].serializer; to != wamp.MsgPack && p.N > 0 {
+	if to := h.sessions.Receivers[slot].Serializer; to != wamp.MsgPack && p.N > 0 {
 		at = len(*arena)
-		*arena, err = h.worker.transcoding.transcoder.TranscodePayload(*arena, wamp.MsgPack, to, p)
+		*arena, err = h.worker.core.Transcoding.Transcoder.TranscodePayload(*arena, wamp.MsgPack, to, p)
 		if err != nil {
 			return p, err
 		}
@@ -346,7 +314,7 @@ func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bo
 // limited length.
 func (h *hookRunner) normalizeRefusal(v *hook.Verdict) {
 	v.Action = hook.Refuse
-	if !validURI(wamp.UnsafeBytes(v.Error), wamp.Exact, false) {
+	if !session.ValidURI(wamp.UnsafeBytes(v.Error), wamp.Exact, false) {
 		v.Error = wamp.ErrNotAuthorized
 		if v.Failed {
 			v.Error = wamp.ErrUnavailable
@@ -354,11 +322,11 @@ func (h *hookRunner) normalizeRefusal(v *hook.Verdict) {
 	}
 
 	if v.Text == "" {
-		prefix := errorPrefixByMessageType[wamp.Publish]
+		prefix := session.ErrorPrefixByMessageType[wamp.Publish]
 		if h.message.Kind == hook.Call {
-			prefix = errorPrefixByMessageType[wamp.Call]
+			prefix = session.ErrorPrefixByMessageType[wamp.Call]
 		}
-		arena := &h.worker.arena
+		arena := &h.worker.core.Arena
 		at := len(*arena)
 		*arena = wamp.AppendQuoted(append(*arena, prefix...), h.message.URI)
 		*arena = append(*arena, ": rejected by a plugin hook"...)
@@ -382,7 +350,7 @@ func (h *hookRunner) endSessionAtFailureLimit(slot uint32) bool {
 		return false
 	}
 
-	h.worker.abortSession(slot, wamp.ErrUnavailable,
+	h.worker.core.AbortSession(slot, wamp.ErrUnavailable,
 		"a plugin hook failed on "+strconv.Itoa(maxHookFailures)+" messages from this session within "+
 			strconv.Itoa(int(hookFailureWindow/int64(time.Second)))+" s; see the router's log for the cause")
 	return true
@@ -408,9 +376,9 @@ func (h *hookRunner) countFailure(slot uint32, now int64) bool {
 }
 
 // logVerdict logs a hook's verdict.
-func (h *hookRunner) logVerdict(slot uint32, installed *InstalledHook, v *hook.Verdict) {
-	s := &h.sessions.sessions[slot]
-	arena := &h.worker.arena
+func (h *hookRunner) logVerdict(slot uint32, installed *hook.Installed, v *hook.Verdict) {
+	s := &h.sessions.BySlot[slot]
+	arena := &h.worker.core.Arena
 	clone := func(text string) string { // copies a text that aliases the hook's memory or the message
 		at := len(*arena)
 		*arena = append(*arena, text...)
@@ -426,9 +394,13 @@ func (h *hookRunner) logVerdict(slot uint32, installed *InstalledHook, v *hook.V
 		Error:      clone(v.Error),
 		Text:       clone(v.Text),
 		URI:        clone(wamp.UnsafeString(h.message.URI)),
-		Session:    s.id,
-		Realm:      s.realm.Name,
-		AuthID:     s.authID,
+		Session:    s.ID,
+		Realm:      s.Realm.Name,
+		AuthID:     s.AuthID,
 	})
-	h.worker.emitEffect(Effect{Kind: FxHookReport, Conn: h.sessions.receivers[slot].conn, N: int64(len(h.reports) - 1)})
+	h.worker.core.EmitEffect(session.Effect{
+		Kind: session.FxHookReport,
+		Conn: h.sessions.Receivers[slot].Conn,
+		N:    int64(len(h.reports) - 1),
+	})
 }

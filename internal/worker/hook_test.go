@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
@@ -21,14 +22,14 @@ type hookFunc func(*hook.Message) hook.Verdict
 func (f hookFunc) Evaluate(m *hook.Message) hook.Verdict { return f(m) }
 
 // clusterWithHooks returns a cluster with the same hooks on all workers.
-func clusterWithHooks(t testing.TB, nodes int, all ...*worker.InstalledHook) *routertest.Cluster {
-	c := routertest.New(t, nodes, 2, 0, worker.Limits{})
+func clusterWithHooks(t testing.TB, nodes int, all ...*hook.Installed) *routertest.Cluster {
+	c := routertest.New(t, nodes, 2, 0, session.Limits{})
 	for _, n := range c.Nodes {
 		for _, w := range n.Workers {
-			var own []*worker.InstalledHook
+			var own []*hook.Installed
 			for _, j := range all {
 				copied := *j
-				copied.Counts = new(worker.HookCounts)
+				copied.Counts = new(hook.Counts)
 				if j.Counts != nil {
 					copied.Counts = j.Counts
 				}
@@ -65,7 +66,7 @@ func describeHookMessage(m *hook.Message) string {
 func TestHooksSeeMessagePack(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		var saw []string
-		c := clusterWithHooks(t, 2, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
+		c := clusterWithHooks(t, 2, &hook.Installed{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 			saw = append(saw, describeHookMessage(m))
 			return hook.Verdict{}
 		})})
@@ -97,8 +98,8 @@ func TestRefusedMessages(t *testing.T) {
 		"a.drop":    {Action: hook.Drop},
 		"a.strange": {Action: 99},
 	}
-	counts := new(worker.HookCounts)
-	c := clusterWithHooks(t, 2, &worker.InstalledHook{
+	counts := new(hook.Counts)
+	c := clusterWithHooks(t, 2, &hook.Installed{
 		Counts: counts,
 		Hook:   hookFunc(func(m *hook.Message) hook.Verdict { return answers[string(m.URI)] }),
 	})
@@ -158,9 +159,9 @@ func TestReplacedPayloads(t *testing.T) {
 		"bad.long": "\xc6\x01\x00\x00\x00" + strings.Repeat("x", 1<<24),
 	}
 	var last string
-	c := clusterWithHooks(t, 2, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
+	c := clusterWithHooks(t, 2, &hook.Installed{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		return hook.Verdict{Action: hook.Replace, Payload: []byte(replaced[string(m.URI)])}
-	})}, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
+	})}, &hook.Installed{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		last = describeHookMessage(m)
 		return hook.Verdict{}
 	})})
@@ -206,7 +207,7 @@ func TestReplacedPayloads(t *testing.T) {
 // A payload with duplicate keys, which decoders may read differently, reaches neither hooks nor
 // receivers.
 func TestHooksSeeEachKeyOnce(t *testing.T) {
-	c := clusterWithHooks(t, 1, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
+	c := clusterWithHooks(t, 1, &hook.Installed{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		return hook.Verdict{}
 	})})
 	many := "\xde\x00\x14"
@@ -246,7 +247,7 @@ func TestHooksSeeEachKeyOnce(t *testing.T) {
 // Hooks evaluate each part of a progressive call. If a later part is refused, the callee is
 // notified that the call has ended.
 func TestHooksEvaluateEachProgressiveCall(t *testing.T) {
-	c := clusterWithHooks(t, 2, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
+	c := clusterWithHooks(t, 2, &hook.Installed{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		if bytes.Contains(m.Payload, []byte("bad")) {
 			return hook.Verdict{Action: hook.Refuse, Error: "com.example.bad", Text: "a bad part"}
 		}
@@ -286,18 +287,18 @@ func TestHookFiltersAndReportOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var counts [4]worker.HookCounts
+	var counts [4]hook.Counts
 	no := hookFunc(func(*hook.Message) hook.Verdict { return hook.Verdict{Action: hook.Refuse} })
 	fails := hookFunc(func(*hook.Message) hook.Verdict { return hook.Verdict{Action: hook.Refuse, Failed: true} })
 	c := clusterWithHooks(t, 1,
-		&worker.InstalledHook{Hook: no, ReportOnly: true, Realms: []string{"other", "tenant.*"}, Counts: &counts[0]},
-		&worker.InstalledHook{
+		&hook.Installed{Hook: no, ReportOnly: true, Realms: []string{"other", "tenant.*"}, Counts: &counts[0]},
+		&hook.Installed{
 			Hook:       no,
 			ReportOnly: true,
 			Realms:     []string{"r"},
 			Counts:     &counts[1],
-		}, &worker.InstalledHook{Hook: fails, Open: true, Counts: &counts[2]},
-		&worker.InstalledHook{Hook: no, URIs: rules, Counts: &counts[3]})
+		}, &hook.Installed{Hook: fails, Open: true, Counts: &counts[2]},
+		&hook.Installed{Hook: no, URIs: rules, Counts: &counts[3]})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	c.SendAndSettle(a,
 		`[16,1,{"acknowledge":true},"a.b"]`, `[16,2,{"acknowledge":true},"a.b.c"]`, `[48,3,{},"wamp.session.kill",[1]]`)
@@ -307,7 +308,7 @@ func TestHookFiltersAndReportOnly(t *testing.T) {
 	}
 	tenant := c.Connect("t", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(tenant, `[1,"tenant.x",`+routertest.NoFeatures+`]`, `[16,1,{},"a.b"]`)
-	for i, want := range []worker.HookCounts{
+	for i, want := range []hook.Counts{
 		{Calls: 1, Refused: 1}, {Calls: 2, Refused: 2}, {Calls: 3, Failed: 3}, {Calls: 1, Refused: 1},
 	} {
 		if counts[i] != want {
@@ -319,7 +320,7 @@ func TestHookFiltersAndReportOnly(t *testing.T) {
 // A session whose messages keep making hooks fail is closed. Occasional failures and other sessions
 // are unaffected.
 func TestRepeatedHookFailuresEndSession(t *testing.T) {
-	c := clusterWithHooks(t, 1, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
+	c := clusterWithHooks(t, 1, &hook.Installed{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		return hook.Verdict{Action: hook.Refuse, Failed: string(m.URI) == "a.trap"}
 	})})
 	a := c.Join("a", 0, 0, wamp.JSON)
@@ -356,8 +357,8 @@ func TestRepeatedHookFailuresEndSession(t *testing.T) {
 func TestHookAllocs(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		b := routertest.NewBench(t, 1)
-		counts := new(worker.HookCounts)
-		b.Worker.SetHooks([]*worker.InstalledHook{
+		counts := new(hook.Counts)
+		b.Worker.SetHooks([]*hook.Installed{
 			{
 				Hook:   hookFunc(func(m *hook.Message) hook.Verdict { return hook.Verdict{} }),
 				Counts: counts,

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/crossing"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -16,7 +17,7 @@ import (
 //
 //  1. A message is counted, checked and handled at its turn, in the order of arrival. That includes
 //     a message that is too large, malformed or truncated. The only exceptions are the SUBSCRIBEs
-//     (near_requests.go), pings and renewals (auth_readahead.go) that pass through handleOutOfTurn.
+//     (inbox_subscriptions.go), pings and renewals (auth_readahead.go) that pass through handleOutOfTurn.
 //  2. No turn comes while the session is suspended or paused.
 //  3. One loop iteration handles about maxInboxBytesPerIteration of all inboxes, because the worker
 //     learns of a full outbox only between its steps.
@@ -33,16 +34,6 @@ const (
 	maxBytesAfterPause = 1 << 20
 	// maxInboxBytesPerIteration is lowered to an eighth of a small outbox.
 	maxInboxBytesPerIteration = 256 << 10
-)
-
-// orderFlags is the part of a session's state that inboxes owns. Without a flag, a message is
-// handled at once.
-type orderFlags uint8
-
-const (
-	hasSubscribedFlag orderFlags = 1 << iota // some subscription may not be in effect yet
-	isQueuingFlag                            // the session is suspended, or its inbox has messages
-	isClearingFlag                           // the session is clearing a history (history_clear.go)
 )
 
 // inbox exists while a session is suspended or has messages, and a little longer after a wait for
@@ -89,8 +80,8 @@ type inboxes struct {
 
 func newInboxes(w *Worker) *inboxes {
 	budget := maxInboxBytesPerIteration
-	if w.config.OutboxBytes > 0 {
-		budget = min(budget, w.config.OutboxBytes/8)
+	if w.core.Config.OutboxBytes > 0 {
+		budget = min(budget, w.core.Config.OutboxBytes/8)
 	}
 
 	return &inboxes{
@@ -99,31 +90,31 @@ func newInboxes(w *Worker) *inboxes {
 		bytesPerIteration: budget,
 		clearsBySlot:      map[uint32][]pendingClear{},
 		bySlot:            map[uint32]*inbox{},
-		bytes:             reserve.NewSlotPool(int64(w.limits.queueBytes(maxWorkerInboxBytes))),
+		bytes:             reserve.NewSlotPool(int64(w.core.Limits.QueueSize(maxWorkerInboxBytes))),
 		bytesLeft:         budget,
 	}
 }
 
-func (ib *inboxes) session(slot uint32) *session { return &ib.worker.sessions.sessions[slot] }
-
-func (s *session) isQueuing() bool { return s.orderFlags&isQueuingFlag != 0 }
+func (ib *inboxes) session(slot uint32) *session.Session {
+	return &ib.worker.core.Sessions.BySlot[slot]
+}
 
 // open returns the inbox of a session that begins to wait.
 func (ib *inboxes) open(slot uint32, reason crossing.Wait) *inbox {
 	b := ib.bySlot[slot]
 	if b == nil {
-		b = &inbox{slot: slot, owner: ib.session(slot).poolOwner()}
+		b = &inbox{slot: slot, owner: ib.session(slot).PoolOwner()}
 		ib.bySlot[slot] = b
 	}
 
 	b.reason = reason
-	ib.session(slot).orderFlags |= isQueuingFlag
+	ib.session(slot).OrderFlags |= session.IsQueuingFlag
 	return b
 }
 
-// onArrival takes a message of a session that has orderFlags, and queues it if it has to wait.
+// onArrival takes a message of a session that has OrderFlags, and queues it if it has to wait.
 func (ib *inboxes) onArrival(slot uint32, encoded []byte) {
-	if !ib.session(slot).isQueuing() && !ib.beginSubscriptionWait(slot, encoded) && !ib.beginClearWait(slot, encoded) {
+	if !ib.session(slot).IsQueuing() && !ib.beginSubscriptionWait(slot, encoded) && !ib.beginClearWait(slot, encoded) {
 		ib.worker.onMessage(slot, encoded)
 		return
 	}
@@ -133,7 +124,7 @@ func (ib *inboxes) onArrival(slot uint32, encoded []byte) {
 
 // onTruncatedArrival is onArrival for the beginning of a message that exceeds the size limit.
 func (ib *inboxes) onTruncatedArrival(slot uint32, prefix []byte) {
-	if !ib.session(slot).isQueuing() {
+	if !ib.session(slot).IsQueuing() {
 		ib.worker.onTruncatedMessage(slot, prefix)
 		return
 	}
@@ -143,17 +134,17 @@ func (ib *inboxes) onTruncatedArrival(slot uint32, prefix []byte) {
 
 func (ib *inboxes) add(b *inbox, m *queuedMessage) {
 	w := ib.worker
-	w.fanout.batch.end()
+	w.broker.EndBatch()
 	if b.pausesReading {
 		b.bytesAfterPause += len(m.encoded)
 	}
 	if b.bytesAfterPause > maxBytesAfterPause {
-		w.setEndReason(End{
-			Cause:  EndByRouter,
+		w.core.SetEndReason(session.End{
+			Cause:  session.EndByRouter,
 			Reason: wamp.ErrPayloadSizeExceeded,
 			Text:   "the client sent too much data while its session was paused",
 		})
-		w.closeConnection(b.slot)
+		w.core.CloseConnection(b.slot)
 		return
 	}
 
@@ -175,7 +166,7 @@ func (ib *inboxes) add(b *inbox, m *queuedMessage) {
 }
 
 func (ib *inboxes) push(b *inbox, m *queuedMessage) {
-	m.waitLimit = b.waitedTime(ib.worker.now) + NearWaitLimit
+	m.waitLimit = b.waitedTime(ib.worker.core.Now) + session.NearWaitLimit
 	b.messages = append(b.messages, m)
 	ib.charge(b, m.size())
 }
@@ -192,7 +183,7 @@ func (ib *inboxes) advance(slot uint32) {
 		return
 	}
 
-	wasWaiting := b.stopWaiting(ib.worker.now)
+	wasWaiting := b.stopWaiting(ib.worker.core.Now)
 	for ib.bySlot[slot] == b && len(b.messages) > 0 && !ib.isBlocked(b) && !b.isWaiting {
 		if ib.awaitsClear(slot, b.messages[0]) {
 			break
@@ -213,10 +204,10 @@ func (ib *inboxes) advance(slot uint32) {
 	switch {
 	case ib.bySlot[slot] != b:
 		return
-	case len(b.messages) > 0 || s.isSuspended:
+	case len(b.messages) > 0 || s.IsSuspended:
 		ib.updateReading(slot)
 	case b.hasStallTimer && b.postponedClose == nil: // further short waits must not let a token expire
-		s.orderFlags &^= isQueuingFlag
+		s.OrderFlags &^= session.IsQueuingFlag
 		b.reason = crossing.NoWait
 		ib.updateReading(slot)
 	default:
@@ -227,7 +218,7 @@ func (ib *inboxes) advance(slot uint32) {
 // isBlocked reports whether a session is suspended, or has a pause that is not its inbox's.
 func (ib *inboxes) isBlocked(b *inbox) bool {
 	s := ib.session(b.slot)
-	return s.isSuspended || s.pauseCount > 1 || (s.pauseCount == 1 && !b.pausesReading)
+	return s.IsSuspended || s.PauseCount > 1 || (s.PauseCount == 1 && !b.pausesReading)
 }
 
 // tryHandleFirst gives the first message its turn, or schedules that for a later iteration.
@@ -252,8 +243,8 @@ func (ib *inboxes) tryHandleFirst(b *inbox) bool {
 		ib.early.offer(m)
 		w.onMessage(b.slot, m.encoded)
 		ib.early.withdraw(m)
-	case w.checkRequestID(b.slot, &codec.Message{Request: m.requestID}) && m.renewal != nil:
-		w.fanout.batch.end()
+	case w.core.CheckRequestID(b.slot, &codec.Message{Request: m.requestID}) && m.renewal != nil:
+		w.broker.EndBatch()
 		w.applyReload(b.slot)
 		w.tryRenewal(m.renewal)
 	}
@@ -262,7 +253,7 @@ func (ib *inboxes) tryHandleFirst(b *inbox) bool {
 
 // hasBudget reports whether this loop iteration may handle another message.
 func (ib *inboxes) hasBudget() bool {
-	if now := ib.worker.now; ib.iterationAt != now {
+	if now := ib.worker.core.Now; ib.iterationAt != now {
 		ib.iterationAt = now
 		ib.bytesLeft = ib.bytesPerIteration
 		ib.advancedSessions = ib.advancedSessions[:0]
@@ -273,7 +264,7 @@ func (ib *inboxes) hasBudget() bool {
 func (ib *inboxes) recordTurn(slot uint32, bytes int) {
 	ib.bytesLeft -= bytes
 
-	id := ib.session(slot).id
+	id := ib.session(slot).ID
 	if n := len(ib.advancedSessions); n == 0 || ib.advancedSessions[n-1] != id {
 		ib.advancedSessions = append(ib.advancedSessions, id)
 	}
@@ -282,7 +273,7 @@ func (ib *inboxes) recordTurn(slot uint32, bytes int) {
 // sendersOfIteration returns the ids of the sessions whose queued messages this loop iteration has
 // handled.
 func (ib *inboxes) sendersOfIteration() []uint64 {
-	if ib.iterationAt != ib.worker.now {
+	if ib.iterationAt != ib.worker.core.Now {
 		return nil
 	}
 	return ib.advancedSessions
@@ -296,9 +287,9 @@ func (ib *inboxes) handleOutOfTurn(b *inbox, m *queuedMessage) {
 	ib.markHandled(b, m)
 
 	ib.overtaking = m
-	w.currentInput.isRedispatch = true
+	w.core.CurrentInput.IsRedispatch = true
 	w.onMessage(b.slot, encoded)
-	w.currentInput.isRedispatch = false
+	w.core.CurrentInput.IsRedispatch = false
 	ib.overtaking = nil
 }
 
@@ -319,12 +310,12 @@ func (ib *inboxes) updateReading(slot uint32) {
 	isAtEnd := n > 0 && b.messages[n-1].kind == queuedLast
 	wantsMore := (b.isWaiting || ib.wantsMoreForAuthorizer(b)) && !isAtEnd
 	if wantsMore && !ib.hasCapacity(b) {
-		ib.worker.countCrossing(slot, crossing.FullInbox)
+		ib.worker.core.CountCrossing(slot, crossing.FullInbox)
 		wantsMore = false
 	}
 
 	b.hasReadAhead = b.hasReadAhead || wantsMore
-	ib.setPause(b, (n > 0 || ib.session(slot).isSuspended) && !wantsMore)
+	ib.setPause(b, (n > 0 || ib.session(slot).IsSuspended) && !wantsMore)
 }
 
 func (ib *inboxes) hasCapacity(b *inbox) bool {
@@ -339,16 +330,16 @@ func (ib *inboxes) setPause(b *inbox, on bool) {
 	b.pausesReading = on
 	b.bytesAfterPause = 0
 	if on {
-		ib.worker.stopReading(b.slot)
+		ib.worker.core.StopReading(b.slot)
 	} else {
-		ib.worker.unpauseSession(b.slot, 1)
+		ib.worker.core.UnpauseSession(b.slot, 1)
 	}
 }
 
 // wake advances the inbox of a session at the end of the loop iteration, if a message may then get
 // its turn.
 func (ib *inboxes) wake(slot uint32) {
-	if !ib.session(slot).isQueuing() {
+	if !ib.session(slot).IsQueuing() {
 		return
 	}
 
@@ -360,7 +351,7 @@ func (ib *inboxes) wake(slot uint32) {
 	b.isReady = true
 	ib.ready = append(ib.ready, b)
 	if len(ib.ready) == 1 {
-		ib.worker.timers.add(timer{dueAt: max(ib.worker.now, 1), kind: inboxTimer})
+		ib.worker.core.Timers.Add(session.Timer{DueAt: max(ib.worker.core.Now, 1), Kind: session.InboxTimer})
 	}
 }
 
@@ -377,12 +368,17 @@ func (ib *inboxes) tick() {
 	}
 
 	if len(ib.ready) > 0 {
-		ib.worker.timers.add(timer{dueAt: ib.worker.now + 1, kind: inboxTimer})
+		ib.worker.core.Timers.Add(session.Timer{DueAt: ib.worker.core.Now + 1, Kind: session.InboxTimer})
 	}
 }
 
-func (ib *inboxes) setTimer(kind timerKind, slot uint32, at int64) {
-	ib.worker.timers.add(timer{dueAt: at, kind: kind, slot: slot, key: uint64(ib.worker.sessions.receivers[slot].conn)})
+func (ib *inboxes) setTimer(kind session.TimerKind, slot uint32, at int64) {
+	ib.worker.core.Timers.Add(session.Timer{
+		DueAt: at,
+		Kind:  kind,
+		Slot:  slot,
+		Key:   uint64(ib.worker.core.Sessions.Receivers[slot].Conn),
+	})
 }
 
 // forEach calls f for the slots of all inboxes, in an order that does not depend on the map's.
@@ -400,7 +396,7 @@ func (ib *inboxes) drop(slot uint32) {
 	}
 
 	delete(ib.bySlot, slot)
-	ib.session(slot).orderFlags &^= isQueuingFlag
+	ib.session(slot).OrderFlags &^= session.IsQueuingFlag
 	ib.early.discard(b)
 	ib.charge(b, -b.bytes)
 	ib.setPause(b, false)

@@ -3,7 +3,7 @@ package worker
 import (
 	"time"
 
-	"kleeblatt/dealer"
+	"kleeblatt/internal/session"
 )
 
 // Reading ahead can reveal a close before its turn. The session then outlasts its connection until
@@ -40,13 +40,13 @@ func (ib *inboxes) tryPostponeClose(slot uint32, in *Input) bool {
 	}
 
 	b.postponedClose = new(*in)
-	b.givesUpAt = w.now + closedSessionTimeout
+	b.givesUpAt = w.core.Now + closedSessionTimeout
 	b.endSubscriptionWaits()
-	w.onOutboxPressure(slot, outboxDrained, false)
+	w.onOutboxPressure(slot, session.OutboxDrained, false)
 	ib.advance(slot)
 
 	if ib.bySlot[slot] == b {
-		w.unregisterAll(slot)
+		w.dealer.UnregisterAll(slot)
 		ib.failUnansweredInvocations(b)
 	}
 	return true
@@ -63,36 +63,22 @@ func (ib *inboxes) failUnansweredInvocations(b *inbox) {
 		}
 	}
 
-	var unanswered []dealer.Invocation
-	w.openInvocations.EachOfSession(dealer.Slot(b.slot), func(v *dealer.Invocation) bool {
-		if !hasResponse[v.ID] {
-			unanswered = append(unanswered, *v)
-		}
-		return true
-	})
-
-	for _, v := range unanswered {
-		// The end of one call can end another, such as that of an authorizer.
-		if open := w.openInvocations.Find(v.Callee, v.ID); open != nil {
-			w.openInvocations.Close(open)
-			w.failInvocation(v)
-		}
-	}
+	w.dealer.FailInvocationsExcept(b.slot, hasResponse)
 }
 
 // QueueUnreadMessages takes the messages that a connection had not delivered when it was reset.
 // InClosed must follow. A session that is suspended or has queued messages handles them as if it
 // had read them ahead. The result counts the messages that concern other sessions and are dropped:
 // all from the first that does not fit, or all if the session is only paused.
-func (w *Worker) QueueUnreadMessages(c Conn, messages [][]byte) (dropped int) {
-	slot, found := w.sessions.byConn.get(uint64(c))
-	if !found || w.sessions.sessions[slot].state != stateOpen {
+func (w *Worker) QueueUnreadMessages(c session.Conn, messages [][]byte) (dropped int) {
+	slot, found := w.core.Sessions.ByConn.Get(uint64(c))
+	if !found || w.core.Sessions.BySlot[slot].State != session.StateOpen {
 		return 0
 	}
 
 	ib := w.inboxes
 	b := ib.bySlot[slot]
-	fits := ib.session(slot).isQueuing()
+	fits := ib.session(slot).IsQueuing()
 	if fits {
 		b.hasReadAhead = true
 	}
@@ -107,13 +93,14 @@ func (w *Worker) QueueUnreadMessages(c Conn, messages [][]byte) (dropped int) {
 		}
 	}
 
-	w.stats.UnreadDropped += uint64(dropped)
+	w.core.Stats.UnreadDropped += uint64(dropped)
 	return dropped
 }
 
 // HasSession reports whether the worker has a session for a connection. After InClosed, that means
-// that the session still has messages to handle, and that FxLogSessionEnd will report its end.
-func (w *Worker) HasSession(c Conn) bool {
-	_, found := w.sessions.byConn.get(uint64(c))
+// that the session still has messages to handle, and that FxLogSessionEnd will report its
+// end.
+func (w *Worker) HasSession(c session.Conn) bool {
+	_, found := w.core.Sessions.ByConn.Get(uint64(c))
 	return found
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -39,7 +40,7 @@ func queuedKindOf(m *codec.Message) queuedKind {
 		return queuedSubscribe
 	case m.Type == wamp.Register:
 		return queuedRegister
-	case m.Type == wamp.Unsubscribe && isPingID(m.ID):
+	case m.Type == wamp.Unsubscribe && session.IsPingID(m.ID):
 		return queuedPing
 	case m.Type == wamp.Call && string(m.URI) == wamp.ProcedureRenew && m.Options.Has&codec.OptProgress == 0:
 		return queuedRenewal
@@ -58,7 +59,7 @@ type queuedMessage struct {
 	mayPass   bool // it is a SUBSCRIBE that no other session can observe
 	requestID uint64
 	// permission is set for a queuedPublish, and for a queuedSubscribe that is valid.
-	permission permission
+	permission session.Permission
 	// waitLimit is the value of subscriptionWait.waitedTime at which it stops waiting, or 0.
 	waitLimit int64
 	early     *earlyDecision // of a queuedSubscribe; may be nil
@@ -71,13 +72,13 @@ func (m *queuedMessage) size() int { return len(m.encoded) + queuedMessageOverhe
 func (ib *inboxes) kindOf(slot uint32, encoded []byte) queuedKind {
 	s := ib.session(slot)
 	m := &ib.parsed
-	err := ib.parser.Parse(ib.worker.sessions.receivers[slot].serializer, encoded, m)
+	err := ib.parser.Parse(ib.worker.core.Sessions.Receivers[slot].Serializer, encoded, m)
 
 	switch {
 	case m.Type == wamp.Yield || m.Type == wamp.Error: // even its refusal ends a call
 		return queuedResponse
-	case err != nil || s.state != stateOpen || len(encoded) > s.role.maxRoleMessageBytes,
-		s.realm.Strict && ib.parser.CheckStrict(m.Type) != nil:
+	case err != nil || s.State != session.StateOpen || len(encoded) > s.Role.MaxRoleMessageBytes,
+		s.Realm.Strict && ib.parser.CheckStrict(m.Type) != nil:
 		return queuedOther
 	}
 	return queuedKindOf(m)
@@ -91,10 +92,11 @@ func (ib *inboxes) classify(slot uint32, encoded []byte) *queuedMessage {
 
 	switch queued.kind {
 	case queuedPublish:
-		queued.permission = permission{auth.Publish, wamp.Exact, string(m.URI)}
+		queued.permission = session.Permission{Action: auth.Publish, Match: wamp.Exact, URI: string(m.URI)}
 	case queuedSubscribe:
-		if match, ok := parseMatch(&m.Options); ok && validURI(m.URI, match, ib.session(slot).realm.StrictURI) {
-			queued.permission = permission{auth.Subscribe, match, string(m.URI)}
+		if match, ok := session.ParseMatch(&m.Options); ok &&
+			session.ValidURI(m.URI, match, ib.session(slot).Realm.StrictURI) {
+			queued.permission = session.Permission{Action: auth.Subscribe, Match: match, URI: string(m.URI)}
 			queued.mayPass = m.Options.Has&codec.OptPresence == 0 && !wamp.IsReservedURI(m.URI)
 		}
 	}

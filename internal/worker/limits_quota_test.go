@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -17,7 +18,7 @@ import (
 // rateLimitedClient is a session that repeats a message at times that the test controls.
 type rateLimitedClient struct {
 	*routertest.Bench
-	conn   worker.Conn
+	conn   session.Conn
 	now    int64
 	paused bool
 	pauses int
@@ -34,12 +35,12 @@ func (c *rateLimitedClient) step(in worker.Input) {
 	in.Now = c.now
 	for _, e := range c.Worker.Step(&in, nil) {
 		switch e.Kind {
-		case worker.FxPause:
+		case session.FxPause:
 			c.paused = true
 			c.pauses++
-		case worker.FxResume:
+		case session.FxResume:
 			c.paused = false
-		case worker.FxClose:
+		case session.FxClose:
 			c.closed = true
 		}
 	}
@@ -206,7 +207,9 @@ func TestNewRateAppliesToABusySessionAtOnce(t *testing.T) {
 			}
 
 			b.Reload([]route.RealmConfig{{Name: "r", Limits: test.after}})
-			c.paused = !slices.ContainsFunc(b.Effects, func(e worker.Effect) bool { return e.Kind == worker.FxResume })
+			c.paused = !slices.ContainsFunc(b.Effects, func(e session.Effect) bool {
+				return e.Kind == session.FxResume
+			})
 			sent := 0
 			for range 100 {
 				c.advance(10 * time.Millisecond)
@@ -223,7 +226,7 @@ func TestNewRateAppliesToABusySessionAtOnce(t *testing.T) {
 }
 
 func TestReloadAnnouncesNewLimitsOnRequest(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	asking := joined(c, `[1,"r",{"roles":{"subscriber":{"features":{"x_limit_changes":true}}}}]`)
 	other := joined(c, revocable, `[32,1,{},"`+wamp.TopicLarge+`"]`)
 
@@ -253,7 +256,7 @@ func TestReloadAnnouncesNewLimitsOnRequest(t *testing.T) {
 
 func TestInboxesFollowTheMemoryOfTheNode(t *testing.T) {
 	const queueBytes, deviceCount, readingBytes = 3 << 20, 50, 10_000
-	c := routertest.New(t, 1, 1, 0, worker.Limits{QueueBytes: queueBytes})
+	c := routertest.New(t, 1, 1, 0, session.Limits{QueueBytes: queueBytes})
 	joined(c, `[1,"ruled",{"roles":{"callee":{}}}]`, `[64,1,{},"com.auth.ask"]`) // never responds
 	reading := fmt.Sprintf(`[16,1,{},"com.mine",[%q]]`, strings.Repeat("x", readingBytes))
 
@@ -307,13 +310,13 @@ func TestOversizedMessageFailsOnlyItsRequest(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	b.Step(worker.Input{Kind: worker.InOpened, Conn: 1, Serializer: wamp.JSON})
 	fx := b.FeedMessage(1, []byte(`[1,"small",`+routertest.CancelAndProgressFeatures+`]`))
-	if i := slices.IndexFunc(fx, func(e worker.Effect) bool {
-		return e.Kind == worker.FxSetMessageLimit
+	if i := slices.IndexFunc(fx, func(e session.Effect) bool {
+		return e.Kind == session.FxSetMessageLimit
 	}); i < 0 || fx[i].N != worker.DefaultMessageBytes {
 		t.Errorf("joining gave the effects %+v, want the connection's message limit set to the default", fx)
 	}
 
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	z := c.Connect("z", 0, 0, wamp.JSON, 0)
 	progressive := strings.ReplaceAll(routertest.CancelAndProgressFeatures,
@@ -400,9 +403,9 @@ func TestLargeResponsesCountAgainstRate(t *testing.T) {
 		}
 		for _, e := range c.Worker.Step(&in, nil) {
 			switch e.Kind {
-			case worker.FxQuery:
+			case session.FxQuery:
 				token = e.Token
-			case worker.FxPause:
+			case session.FxPause:
 				c.paused = true
 			}
 		}

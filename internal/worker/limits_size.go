@@ -3,7 +3,7 @@ package worker
 import (
 	"errors"
 
-	"kleeblatt/dealer"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/crossing"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -19,7 +19,7 @@ const oversizedMessageText = "the message exceeds this session's size limit; sen
 // refuseOversized handles a message that exceeds its role's size limit. Messages with nothing to
 // pass to other clients, such as CANCEL or GOODBYE, are processed regardless of their size.
 func (w *Worker) refuseOversized(slot uint32, m *codec.Message) {
-	w.countCrossing(slot, crossing.Oversized)
+	w.core.CountCrossing(slot, crossing.Oversized)
 	if !w.refuseMessage(slot, m, wamp.ErrPayloadSizeExceeded, oversizedMessageText) {
 		w.dispatchMessage(slot, m)
 	}
@@ -30,18 +30,18 @@ func (w *Worker) refuseOversized(slot uint32, m *codec.Message) {
 // session continues.
 func (w *Worker) onParseError(slot uint32, m *codec.Message, err error) {
 	var syntax *codec.SyntaxError
-	s := &w.sessions.sessions[slot]
-	isRecoverable := s.state == stateOpen && errors.As(err, &syntax) && syntax.Recoverable()
-	if !isRecoverable || (s.realm.Strict && !syntax.TooDeep()) || m.Request == 0 {
-		w.abortForViolation(slot, err.Error())
+	s := &w.core.Sessions.BySlot[slot]
+	isRecoverable := s.State == session.StateOpen && errors.As(err, &syntax) && syntax.Recoverable()
+	if !isRecoverable || (s.Realm.Strict && !syntax.TooDeep()) || m.Request == 0 {
+		w.core.AbortForViolation(slot, err.Error())
 		return
 	}
 
-	w.stats.Received[m.Type]++
-	w.countCrossing(slot, crossing.Malformed)
-	if w.chargeMessageToRateLimit(slot, changesTables(m)) &&
+	w.core.Stats.Received[m.Type]++
+	w.core.CountCrossing(slot, crossing.Malformed)
+	if w.core.ChargeMessageToRateLimit(slot, session.ChangesTables(m)) &&
 		!w.refuseMessage(slot, m, wamp.ErrInvalidArgument, err.Error()) {
-		w.abortForViolation(slot, err.Error())
+		w.core.AbortForViolation(slot, err.Error())
 	}
 }
 
@@ -49,33 +49,31 @@ func (w *Worker) onParseError(slot uint32, m *codec.Message, err error) {
 // It returns false for message types that cannot be refused.
 func (w *Worker) refuseMessage(slot uint32, m *codec.Message, uri, text string) bool {
 	// Prefix the text with the operation and its URI. A PUBLISH is skipped here, because
-	// failPublish adds that prefix.
-	if m.Type != wamp.Publish && int(m.Type) < len(errorPrefixByMessageType) &&
-		errorPrefixByMessageType[m.Type] != "" && len(m.URI) > 0 {
-		text = w.textWithQuotedName(errorPrefixByMessageType[m.Type], m.URI, ": ", text)
+	// FailPublish adds that prefix.
+	if m.Type != wamp.Publish && int(m.Type) < len(session.ErrorPrefixByMessageType) &&
+		session.ErrorPrefixByMessageType[m.Type] != "" && len(m.URI) > 0 {
+		text = w.core.TextWithQuotedName(session.ErrorPrefixByMessageType[m.Type], m.URI, ": ", text)
 	}
 
 	switch m.Type {
 	case wamp.Publish:
-		if w.checkRequestID(slot, m) {
-			w.failPublish(slot, m, m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge, uri, text)
+		if w.core.CheckRequestID(slot, m) {
+			w.broker.FailPublish(slot, m, m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge, uri, text)
 		}
 	case wamp.Call:
-		w.refuseCall(slot, m, uri, text)
+		w.dealer.RefuseCall(slot, m, uri, text)
 	case wamp.Subscribe, wamp.Register:
-		if w.checkRequestID(slot, m) {
-			w.tail.onRefusal(slot, m.Type, m.URI, uri, text)
-			w.failRequest(slot, m.Type, m.Request, uri, text)
+		if w.core.CheckRequestID(slot, m) {
+			w.core.Tail.OnRefusal(slot, m.Type, m.URI, uri, text)
+			w.core.FailRequest(slot, m.Type, m.Request, uri, text)
 		}
 	case wamp.Yield:
-		if v := w.invocationOf(slot, m); v != nil {
-			w.refuseYield(v, slot, m, uri, text)
-		}
+		w.dealer.RefuseResult(slot, m, uri, text)
 	case wamp.Error: // the caller still gets the error, without its payload
 		m.Pass = codec.Passthrough{}
 		m.Payload = codec.Payload{}
 		if uri == wamp.ErrInvalidArgument {
-			_, m.Payload = codec.AppendPayload(nil, w.sessions.receivers[slot].serializer, []any{text}, nil)
+			_, m.Payload = codec.AppendPayload(nil, w.core.Sessions.Receivers[slot].Serializer, []any{text}, nil)
 		}
 		if len(m.URI) == 0 {
 			m.URI = wamp.UnsafeBytes(uri)
@@ -85,79 +83,39 @@ func (w *Worker) refuseMessage(slot uint32, m *codec.Message, uri, text string) 
 		return false
 	}
 
-	w.stats.Oversized++
+	w.core.Stats.Oversized++
 	return true
-}
-
-// refuseCall fails a new call, or the progressive call that m continues.
-func (w *Worker) refuseCall(slot uint32, m *codec.Message, uri, text string) {
-	if c := w.outgoingCalls.Find(dealer.Slot(slot), m.Request); c != nil && c.Progressive {
-		w.abortCall(c, true, uri, text)
-		return
-	} else if c != nil {
-		w.abortForViolation(slot, "the request id is in use by a pending call")
-		return
-	}
-
-	if w.handleAsChunk(slot, m) || !w.checkRequestID(slot, m) {
-		return
-	}
-
-	if s := &w.sessions.sessions[slot]; m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
-		// Record the request id, so that later chunks of the refused call are dropped.
-		s.lastProgressiveCallID = max(s.lastProgressiveCallID, m.Request)
-	}
-
-	w.tail.onRefusal(slot, m.Type, m.URI, uri, text)
-	w.failRequest(slot, wamp.Call, m.Request, uri, text)
 }
 
 // MessageLimit returns the size of the largest message that the session of a connection may send,
 // or 0 before WELCOME.
-func (w *Worker) MessageLimit(c Conn) int {
-	if slot, ok := w.sessions.byConn.get(uint64(c)); ok && w.sessions.sessions[slot].role != nil {
-		return w.sessions.sessions[slot].role.maxRoleMessageBytes
+func (w *Worker) MessageLimit(c session.Conn) int {
+	if slot, ok := w.core.Sessions.ByConn.Get(uint64(c)); ok && w.core.Sessions.BySlot[slot].Role != nil {
+		return w.core.Sessions.BySlot[slot].Role.MaxRoleMessageBytes
 	}
 	return 0
-}
-
-// onMessageDecompressed charges the work of decompressing a session's next message to its rate
-// limit.
-func (w *Worker) onMessageDecompressed(in *Input) {
-	slot, ok := w.sessions.byConn.get(uint64(in.Conn))
-	if !ok || w.sessions.sessions[slot].state != stateOpen {
-		return
-	}
-
-	s := &w.sessions.sessions[slot]
-	if s.rateBucketFullAt <= w.now {
-		s.rateBucketFullAt = w.now
-		s.throttledSinceBucketFull = false
-		delete(w.resourceUsage.throttledSince, slot)
-	}
-	s.rateBucketFullAt += int64(in.ID) * s.role.nanosPerMessage
 }
 
 // onTruncatedMessage refuses a compressed message whose decompression was stopped at its session's
 // size limit.
 func (w *Worker) onTruncatedMessage(slot uint32, prefix []byte) {
-	w.fanout.batch.end()
+	w.broker.EndBatch()
 	w.applyReload(slot)
-	if w.sessions.sessions[slot].state != stateOpen {
+	if w.core.Sessions.BySlot[slot].State != session.StateOpen {
 		return
 	}
 
-	w.countCrossing(slot, crossing.Truncated)
-	m := &w.currentInput.message
-	if w.currentInput.parser.ParseTruncatedMessage(w.sessions.receivers[slot].serializer, prefix, m) {
-		w.stats.Received[m.Type]++
-		w.countReceived(slot, m.Type, len(prefix))
-		if !w.chargeMessageToRateLimit(slot, changesTables(m)) ||
+	w.core.CountCrossing(slot, crossing.Truncated)
+	m := &w.core.CurrentInput.Message
+	if w.core.CurrentInput.Parser.ParseTruncatedMessage(w.core.Sessions.Receivers[slot].Serializer, prefix, m) {
+		w.core.Stats.Received[m.Type]++
+		w.core.CountReceived(slot, m.Type, len(prefix))
+		if !w.core.ChargeMessageToRateLimit(slot, session.ChangesTables(m)) ||
 			w.refuseMessage(slot, m, wamp.ErrPayloadSizeExceeded, oversizedMessageText) {
 			return
 		}
 	}
 
-	w.stats.Oversized++
-	w.abortSession(slot, wamp.ErrPayloadSizeExceeded, oversizedMessageText)
+	w.core.Stats.Oversized++
+	w.core.AbortSession(slot, wamp.ErrPayloadSizeExceeded, oversizedMessageText)
 }

@@ -4,15 +4,15 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 )
 
 // The error for a malformed request names its URI only once.
 func TestRefusalsNameTheTopicOnce(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := newListener(c, 0, 0, wamp.JSON)
 	for what, want := range map[string]string{
 		`[16,1,{"acknowledge":true},"t"]`: `cannot publish to \"t\": malformed PUBLISH: `,

@@ -4,22 +4,20 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/dealer"
+	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
 // Meta procedures are implemented by the router, in the namespaces that applications may not use.
 // They are looked up only when a CALL has a reserved URI, so they cost other calls nothing. Such a
-// call has an ordinary record in Worker.outgoingCalls, without a callee. CANCEL, timeouts and the
-// end of the session therefore use the same code, and every call gets exactly one response.
+// call has an ordinary record in Dealer.outgoingCalls, without a callee. CANCEL, timeouts
+// and the end of the session therefore use the same code, and every call gets exactly one response.
 
 const (
-	// metaQueryTimeout bounds the wait for the cluster loop's response, so that no caller waits
-	// forever. It is far longer than a lagging cluster loop needs.
-	metaQueryTimeout = 5 * time.Second
 	// defaultBarrierWait is the default timeout of kleeblatt.barrier. One second is enough for any
 	// working path.
 	defaultBarrierWait = time.Second
@@ -32,7 +30,7 @@ const (
 	historyClearExtraTimeout = 10 * time.Second
 )
 
-// metaProcedure describes a meta procedure. If the handle field is set, the worker executes the
+// metaProcedure describes a meta procedure. Without parseArguments, the worker executes the
 // procedure by calling that function. Otherwise the argument parser fills in a query for the
 // cluster loop, or returns an error URI and text. The optional permission check verifies the
 // permissions that the arguments require, and responds to a denial as Worker.authorize does.
@@ -40,33 +38,10 @@ type metaProcedure struct {
 	uri              string
 	kind             route.QueryKind
 	parseArguments   func(q *route.Query, args []any, kwargs codec.Dict) (err, text string)
-	handle           func(w *Worker, c *dealer.Call, m *codec.Message)
 	checkPermission  func(w *Worker, slot uint32, m *codec.Message) bool
-	hasLargeResult   bool // the result grows with the tables, see meta_large.go
+	hasLargeResult   bool // the result grows with the tables, see dealer/call_router.go
 	maxArgumentBytes int  // the size limit of the arguments, if it is higher than route.MaxQueryBytes
 }
-
-// mayAdminister reports whether the session may call a procedure that affects other clients, such
-// as wamp.session.kill. Such a call needs explicit permission. If the role has rules or an
-// authorizer, Worker.authorize has already obtained that permission. A role with neither is denied
-// here.
-func (w *Worker) mayAdminister(slot uint32, m *codec.Message) bool {
-	if w.sessions.sessions[slot].role.Restricted() {
-		return true
-	}
-
-	w.countDenial(slot, auth.Call, wamp.Exact, wamp.UnsafeString(m.URI), deniedByRules, "")
-	reason := explicitRuleRequiredText
-	if auth.NeedsExactRule(auth.Call, wamp.UnsafeString(m.URI)) {
-		reason = w.denialText(slot, auth.Call, wamp.Exact, wamp.UnsafeString(m.URI))
-	}
-	w.denyRequest(slot, m, wamp.ErrNotAuthorized, reason)
-	return false
-}
-
-// explicitRuleRequiredText is the error text when a role without rules calls an administrative
-// procedure.
-const explicitRuleRequiredText = "this procedure requires a role with a rule that explicitly allows it"
 
 var metaProcedures = map[string]*metaProcedure{}
 
@@ -217,7 +192,7 @@ func init() {
 			parseArguments:  readURIArgument,
 			checkPermission: (*Worker).mayListMembers,
 		},
-		{uri: wamp.ProcedurePresenceUpdate, handle: (*Worker).updatePresence},
+		{uri: wamp.ProcedurePresenceUpdate},
 		{uri: wamp.ProcedureExplain, kind: route.QueryExplain, parseArguments: readURIArgument},
 		{
 			uri:             wamp.ProcedureForget,
@@ -226,12 +201,12 @@ func init() {
 			checkPermission: (*Worker).mayAdminister,
 		},
 		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, parseArguments: readBarrierWaitArgument},
-		{uri: wamp.ProcedureResume, handle: (*Worker).onResume, maxArgumentBytes: maxResumeArgumentBytes},
+		{uri: wamp.ProcedureResume, maxArgumentBytes: broker.MaxResumeArgumentBytes},
 		{uri: wamp.ProcedureLast, kind: route.QueryLastEvents, parseArguments: readLastEventsArguments},
-		{uri: wamp.ProcedureFlush, handle: (*Worker).onFlush},
-		{uri: wamp.ProcedureRenew, handle: (*Worker).onRenewToken},
-		{uri: wamp.ProcedureAddTestament, handle: (*Worker).addTestament, checkPermission: (*Worker).mayAddTestament},
-		{uri: wamp.ProcedureFlushTestaments, handle: (*Worker).flushTestaments},
+		{uri: wamp.ProcedureFlush},
+		{uri: wamp.ProcedureRenew},
+		{uri: wamp.ProcedureAddTestament, checkPermission: (*Worker).mayAddTestament},
+		{uri: wamp.ProcedureFlushTestaments},
 	} {
 		metaProcedures[b.uri] = &b
 	}
@@ -298,7 +273,7 @@ func readIDArgument(q *route.Query, args []any, _ codec.Dict) (err, text string)
 
 // readLookupArguments reads a URI and an optional dict with its match policy.
 func readLookupArguments(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
-	uri, ok := stringArgumentAt(args, 0)
+	uri, ok := session.StringArgumentAt(args, 0)
 	if !ok {
 		return argumentError(args, 0, "a URI")
 	}
@@ -318,11 +293,11 @@ func readLookupArguments(q *route.Query, args []any, kwargs codec.Dict) (err, te
 		match, isText := options[i].Value.(string)
 		q.Match, ok = wamp.ParseMatch([]byte(match))
 		if !ok || !isText {
-			return keywordError("match", options[i].Value, validMatchPoliciesText)
+			return keywordError("match", options[i].Value, session.ValidMatchPoliciesText)
 		}
 	}
 
-	if !validURI([]byte(uri), q.Match, false) {
+	if !session.ValidURI([]byte(uri), q.Match, false) {
 		return uriError(uri, q.Match)
 	}
 	q.URI = uri
@@ -343,7 +318,7 @@ func readKillArguments(q *route.Query, args []any, kwargs codec.Dict) (err, text
 			return wamp.ErrNoSuchSession, "a session cannot kill itself; send GOODBYE instead"
 		}
 	case route.QueryKillAuthID, route.QueryKillAuthRole:
-		q.Name, ok = stringArgumentAt(args, 0)
+		q.Name, ok = session.StringArgumentAt(args, 0)
 		if !ok {
 			return argumentError(args, 0, "the authid or authrole of the sessions to kill")
 		}
@@ -381,7 +356,7 @@ func readReasonKeywords(q *route.Query, kwargs codec.Dict) (err, text string) {
 			return keywordError(kwargs[i].Key, kwargs[i].Value, "a string")
 		case kwargs[i].Key == "message":
 			q.Message = v
-		case !validURI([]byte(v), wamp.Exact, false):
+		case !session.ValidURI([]byte(v), wamp.Exact, false):
 			return uriError(v, wamp.Exact)
 		default:
 			q.Reason = v
@@ -390,16 +365,8 @@ func readReasonKeywords(q *route.Query, kwargs codec.Dict) (err, text string) {
 	return "", ""
 }
 
-func stringArgumentAt(args []any, i int) (string, bool) {
-	if i >= len(args) {
-		return "", false
-	}
-	v, ok := args[i].(string)
-	return v, ok
-}
-
 func readNodeNameArgument(q *route.Query, args []any, _ codec.Dict) (err, text string) {
-	name, ok := stringArgumentAt(args, 0)
+	name, ok := session.StringArgumentAt(args, 0)
 	if !ok || name == "" {
 		return argumentError(args, 0, "a node name")
 	}
@@ -411,7 +378,7 @@ func readURIArgument(q *route.Query, args []any, _ codec.Dict) (err, text string
 	if len(args) > 0 {
 		if uri, ok := args[0].(string); ok {
 			q.URI = uri
-			if !validURI([]byte(uri), wamp.Exact, false) {
+			if !session.ValidURI([]byte(uri), wamp.Exact, false) {
 				return uriError(uri, wamp.Exact)
 			}
 			return "", ""
@@ -442,200 +409,127 @@ func readBarrierWaitArgument(q *route.Query, args []any, _ codec.Dict) (err, tex
 
 // callMetaProcedure executes a meta procedure, or sends its query to the cluster loop. If the
 // arguments are invalid, it ends the call, and c must not be used afterwards.
-func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Message) {
-	slot := uint32(c.Caller)
-	r := &w.sessions.receivers[slot]
+func (w *Worker) callMetaProcedure(slot uint32, callID uint64, b *metaProcedure, m *codec.Message) {
+	r := &w.core.Sessions.Receivers[slot]
 	if limit := max(route.MaxQueryBytes, b.maxArgumentBytes); len(m.Payload.Raw) > limit {
-		reason := w.textWithCount("the arguments exceed ", limit>>10, " KiB")
-		text := w.textWithQuotedName(errorPrefixByMessageType[wamp.Call], m.URI, ": ", reason)
-		w.endCallWithError(c, wamp.ErrInvalidArgument, text)
+		reason := w.core.TextWithCount("the arguments exceed ", limit>>10, " KiB")
+		text := w.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], m.URI, ": ", reason)
+		w.dealer.FailCall(callID, wamp.ErrInvalidArgument, text)
 		return
 	}
 
-	if b.handle != nil {
-		b.handle(w, c, m)
+	if b.parseArguments == nil {
+		w.executeMetaCall(slot, callID, m)
 		return
 	}
 
-	args, kwargs := codec.ReadPayload(r.serializer, m.Payload)
+	args, kwargs := codec.ReadPayload(r.Serializer, m.Payload)
 	q := &route.Query{
 		Kind:       b.kind,
-		Serializer: r.serializer,
-		MaxBytes:   r.maxMessageBytes,
-		Realm:      w.sessions.sessions[slot].realm.Name,
-		Caller:     w.sessions.sessions[slot].id,
+		Serializer: r.Serializer,
+		MaxBytes:   r.MaxMessageBytes,
+		Realm:      w.core.Sessions.BySlot[slot].Realm.Name,
+		Caller:     w.core.Sessions.BySlot[slot].ID,
 	}
-	q.LikeCrossbar = w.sessions.sessions[slot].realm.LikeCrossbar
+	q.LikeCrossbar = w.core.Sessions.BySlot[slot].Realm.LikeCrossbar
 
-	if namesTokenAsUser(w.sessions.sessions[slot].realm, b.kind, args) {
-		text := w.textWithQuotedName(errorPrefixByMessageType[wamp.Call], m.URI, ": ", auth.TokenAsUserText)
-		w.endCallWithError(c, wamp.ErrInvalidArgument, text)
+	if namesTokenAsUser(w.core.Sessions.BySlot[slot].Realm, b.kind, args) {
+		text := w.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], m.URI, ": ",
+			auth.TokenAsUserText)
+		w.dealer.FailCall(callID, wamp.ErrInvalidArgument, text)
 		return
 	}
 	if err, text := b.parseArguments(q, args, kwargs); err != "" {
 		if text == "" {
-			text = defaultErrors[err].text
+			text = session.DefaultErrors[err].Text
 		}
-		w.endCallWithError(c, err, w.textWithQuotedName(errorPrefixByMessageType[wamp.Call], m.URI, ": ", text))
+		w.dealer.FailCall(callID, err,
+			w.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], m.URI, ": ", text))
 		return
 	}
 
-	s := &w.sessions.sessions[slot]
-	q.History.Session = s.id
-	q.History.AuthID = s.authID
-	q.History.AuthRole = s.authRole
-	if r := w.storeReaderOf(slot); r != nil {
-		q.History.EarlierSessions = slices.Concat(r.SessionIDs(), r.UnverifiedSessionIDs())
-	}
-	q.Owner = s.poolOwner()
+	s := &w.core.Sessions.BySlot[slot]
+	q.History.Session = s.ID
+	q.History.AuthID = s.AuthID
+	q.History.AuthRole = s.AuthRole
+	q.History.EarlierSessions = w.broker.EarlierSessionsOf(slot)
+	q.Owner = s.PoolOwner()
 	if q.Retained != nil {
 		w.restrictRetainedList(slot, q.Retained)
 	}
 
-	w.outgoingCalls.Bind(c, 0, 0, 0)
-	c.Timeout = int64(metaQueryTimeout + q.Wait)
+	w.dealer.AcceptCall(callID)
+	timeout := int64(session.MetaQueryTimeout + q.Wait)
 	var callerTimeout int64
 	if o := &m.Options; o.Has&codec.OptTimeout != 0 && o.Timeout > 0 {
-		callerTimeout = int64(min(o.Timeout, maxTimeoutMillis)) * int64(time.Millisecond)
-		c.Timeout = min(c.Timeout, callerTimeout)
+		callerTimeout = int64(min(o.Timeout, session.MaxTimeoutMillis)) * int64(time.Millisecond)
+		timeout = min(timeout, callerTimeout)
 	}
-	w.outgoingCalls.Touch(c, w.now)
+	w.dealer.SetCallTimeout(callID, timeout, w.core.Now+timeout)
 
 	if q.Kind == route.QueryHistoryEvents {
-		w.authorization.rechecks.acceptRead(c, q.ID)
+		w.authorization.rechecks.acceptRead(slot, callID, q.ID)
 	}
 	if b.hasLargeResult {
-		w.trackLargeQuery(slot, c)
+		w.dealer.TrackLargeQuery(slot, callID)
 	}
 
 	if q.Kind == route.QueryHistoryEvents || q.Kind == route.QueryLastEvents {
-		w.newEffect(FxReadAccepted).N = int64(q.Kind)
-		w.eventRecovery.readScheduler.schedule(c, q, len(m.Payload.Raw), callerTimeout)
+		w.core.NewEffect(session.FxReadAccepted).N = int64(q.Kind)
+		w.broker.ScheduleRead(slot, callID, q, len(m.Payload.Raw), callerTimeout)
 		return
 	}
 
 	// A clear must not delete what the session publishes next.
 	switch q.Kind {
 	case route.QueryRetainedClear:
-		q.Version = w.config.Realms.NextVersion(w.now)
+		q.Version = w.core.Config.Realms.NextVersion(w.core.Now)
 	case route.QueryHistoryClear:
-		w.inboxes.onClearStarted(c, q.URI)
+		w.inboxes.onClearStarted(slot, callID, q.URI)
 	}
 
-	w.tail.onQuery(slot, q)
-	w.emitEffect(Effect{Kind: FxQuery, Query: q, Token: c.ID})
+	w.core.Tail.OnQuery(slot, q)
+	w.core.EmitEffect(session.Effect{Kind: session.FxQuery, Query: q, Token: callID})
 }
 
-// onQueryResponse sends the cluster loop's response to the caller, unless the call has ended.
-func (w *Worker) onQueryResponse(in *Input) {
-	if w.eventRecovery.historyReads.postponesResponse(w.now, in.Token, in.Response) {
-		return
+// executeMetaCall handles a call that needs no query.
+func (w *Worker) executeMetaCall(slot uint32, callID uint64, m *codec.Message) {
+	switch string(m.URI) {
+	case wamp.ProcedurePresenceUpdate:
+		w.broker.UpdatePresence(slot, callID, m)
+	case wamp.ProcedureResume:
+		w.broker.OnResume(slot, callID, m)
+	case wamp.ProcedureFlush:
+		w.broker.OnFlush(slot, callID, m)
+	case wamp.ProcedureRenew:
+		w.onRenewToken(slot, callID, m)
+	case wamp.ProcedureAddTestament:
+		w.broker.AddTestament(slot, callID, m)
+	case wamp.ProcedureFlushTestaments:
+		w.broker.FlushTestaments(slot, callID, m)
 	}
-	if w.eventRecovery.historyReads.postponeForPosition(w.now, in.Token, in.Response) {
-		return
-	}
-
-	completeQuery(w, in.Token, in.Response).send(w)
-}
-
-// completedQuery is the outcome of a query, before it is sent.
-type completedQuery struct {
-	callID     uint64
-	response   *route.Response
-	reads      *sessionReads // nil unless the query is a history read
-	isRepeated bool          // the response is discarded, and the read waits for another attempt
-}
-
-// completeQuery releases the resources of a query, and computes its final response. The caller must
-// send the result before the worker delivers another event.
-func completeQuery(w *Worker, callID uint64, response *route.Response) completedQuery {
-	c := w.outgoingCalls.FindByID(callID)
-	if c != nil && response.Make != nil {
-		encoded := response.Made()
-		response = &encoded
-	}
-
-	w.eventRecovery.historyReads.releaseCharges(callID)
-	reads, isRepeated := w.eventRecovery.readScheduler.endAttempt(callID, response)
-	if isRepeated {
-		c = nil
-	}
-
-	if c != nil && w.authorization.quarantine.coversResult(c) {
-		response = &route.Response{Err: wamp.ErrUnavailable, Text: quarantineText}
-	}
-	response = w.eventRecovery.historyReads.finishLastEventsCall(w.now, callID, c, response)
-	return completedQuery{callID, response, reads, isRepeated}
-}
-
-func (q completedQuery) send(w *Worker) {
-	if q.reads != nil {
-		defer w.eventRecovery.readScheduler.advance(q.reads)
-	}
-	if q.isRepeated {
-		return
-	}
-
-	c := w.outgoingCalls.FindByID(q.callID)
-	if c == nil || c.Callee != 0 || c.Tries == 0 {
-		w.stats.RepliesLate++
-		return
-	}
-	if r := w.storeReaderOf(uint32(c.Caller)); r != nil {
-		r.AnnounceResults()
-	}
-
-	a := q.response
-	if a.Err != "" {
-		w.endCallWithError(c, a.Err, a.Text)
-		return
-	}
-
-	slot := uint32(c.Caller)
-	if w.resourceUsage.largeQueryCallBySlot[slot] == c.ID {
-		delete(w.resourceUsage.largeQueryCallBySlot, slot)
-	}
-
-	r := &w.sessions.receivers[slot]
-	at := len(w.arena)
-	if a.Evicted || a.HasOlder {
-		w.arena = codec.AppendHistoryResult(w.arena, r.serializer, c.Request, a.Incomplete, a.Evicted, a.HasOlder,
-			a.Payload)
-	} else if a.Incomplete || a.ReportComplete {
-		w.arena = codec.AppendResultWithCompleteFlag(w.arena, r.serializer, c.Request, !a.Incomplete, a.Payload)
-	} else {
-		w.arena = codec.AppendResult(w.arena, r.serializer, c.Request, false, a.Payload)
-	}
-
-	// The RESULT must not exceed the caller's maximum message size (CAL-11).
-	if uint64(len(w.arena)-at) > uint64(r.maxMessageBytes) {
-		w.arena = w.arena[:at]
-		text := w.textWithCount("the result exceeds this client's maximum message size of ",
-			int(r.maxMessageBytes), " bytes")
-		w.endCallWithError(c, wamp.ErrPayloadSizeExceeded, text)
-		return
-	}
-
-	w.chargeResponseToRateLimit(slot, len(w.arena)-at)
-	w.closeCall(c)
-	w.send(slot, at, true)
 }
 
 // IsBuiltin reports whether the router implements the procedure itself.
 func IsBuiltin(procedure string) bool { return metaProcedures[procedure] != nil }
 
-// sendEmptyResult ends a call of a built-in procedure with an empty result.
-func (w *Worker) sendEmptyResult(c *dealer.Call) { w.sendResultValues(c) }
-
-// sendResultValues ends a call of a built-in procedure with a small result.
-func (w *Worker) sendResultValues(c *dealer.Call, args ...any) {
-	slot := uint32(c.Caller)
-	s := w.sessions.receivers[slot].serializer
-	var p codec.Payload
-	w.arena, p = codec.AppendPayload(w.arena, s, args, nil)
-
-	at := len(w.arena)
-	w.arena = codec.AppendResult(w.arena, s, c.Request, false, p)
-	w.closeCall(c)
-	w.send(slot, at, true)
+// mayCallMetaProcedure reports whether a CALL of a reserved URI can be executed. Otherwise the
+// session has got an error, or waits for its authorizer.
+func (w *Worker) mayCallMetaProcedure(slot uint32, m *codec.Message) bool {
+	o := &m.Options
+	meta := metaProcedures[wamp.UnsafeString(m.URI)]
+	if meta == nil {
+		w.core.DenyRequest(slot, m, wamp.ErrNoSuchProcedure,
+			"the router has no such procedure, and the prefixes wamp. and kleeblatt. are reserved for the router")
+		return false
+	}
+	if meta.checkPermission != nil && !meta.checkPermission(w, slot, m) {
+		return false
+	}
+	if (o.Has&codec.OptProgress != 0 && o.Progress) || session.UsesPassthru(o) {
+		w.core.DenyRequest(slot, m, wamp.ErrFeatureNotSupported,
+			"meta procedures do not support progressive calls or payload passthru")
+		return false
+	}
+	return true
 }

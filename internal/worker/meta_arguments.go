@@ -3,6 +3,7 @@ package worker
 import (
 	"fmt"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -25,7 +26,8 @@ func keywordError(key string, v any, want string) (err, text string) {
 
 // uriError returns the error URI and text for an argument that is not a valid URI.
 func uriError(uri string, match wamp.Match) (err, text string) {
-	return wamp.ErrInvalidURI, wamp.Quoted(uri) + " is not a valid URI: " + invalidURIText([]byte(uri), match, false)
+	return wamp.ErrInvalidURI,
+		wamp.Quoted(uri) + " is not a valid URI: " + session.InvalidURIText([]byte(uri), match, false)
 }
 
 // describeValue describes a received value for an error text.

@@ -4,18 +4,19 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
 
 // counted returns a histogram's counts by upper bound. "longer" is the last bucket.
-func counted(d *worker.DurationHistogram) map[string]uint64 {
+func counted(d *session.DurationHistogram) map[string]uint64 {
 	out := map[string]uint64{}
 	for i, n := range d.Counts {
 		bound := "longer"
-		if i < len(worker.DurationBucketBounds) {
-			bound = worker.DurationBucketBounds[i].String()
+		if i < len(session.DurationBucketBounds) {
+			bound = session.DurationBucketBounds[i].String()
 		}
 		if n > 0 {
 			out[bound] = n
@@ -24,7 +25,7 @@ func counted(d *worker.DurationHistogram) map[string]uint64 {
 	return out
 }
 
-func wantCounted(t *testing.T, d worker.DurationHistogram, total time.Duration, want map[string]uint64) {
+func wantCounted(t *testing.T, d session.DurationHistogram, total time.Duration, want map[string]uint64) {
 	t.Helper()
 	got := counted(&d)
 	for bound, n := range want {
@@ -39,7 +40,7 @@ func wantCounted(t *testing.T, d worker.DurationHistogram, total time.Duration, 
 
 // A call's time runs from CALL to the caller's final response, of any kind and from any source.
 func TestCallTimes(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.CBOR)
 	c.SendAndSettle(b, `[64,1,{},"p.q"]`)
@@ -72,14 +73,14 @@ func TestCallTimes(t *testing.T) {
 	if c.Nodes[0].Workers[0].Stats().CallTimes != before {
 		t.Error("a call whose caller left was counted as completed")
 	}
-	if c.Nodes[1].Workers[0].Stats().CallTimes != (worker.DurationHistogram{}) {
+	if c.Nodes[1].Workers[0].Stats().CallTimes != (session.DurationHistogram{}) {
 		t.Error("the callee's node counts calls, too")
 	}
 }
 
 // Authorizer time is included in the waiting call's time. The authorizer's own call is not counted.
 func TestCallTimesWithAuthorizer(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	judge := c.Connect("judge", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(judge, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`, `[64,1,{},"com.auth.ask"]`)
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
@@ -92,7 +93,7 @@ func TestCallTimesWithAuthorizer(t *testing.T) {
 // A join's time runs from HELLO to WELCOME, including the client's time to authenticate. Failed
 // logins are not counted.
 func TestJoinTimes(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	for _, ticket := range []string{"sesame", "wrong"} {
 		a := c.Connect("a", 0, 0, wamp.JSON, 0)
 		c.Now += int64(time.Second) // connected, and silent
@@ -105,7 +106,7 @@ func TestJoinTimes(t *testing.T) {
 
 // Each realm has its own counts of events and calls.
 func TestRealmStats(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	for realm, n := range map[string]int{"r": 1, "r2": 3} {
 		a := c.Connect("a", 0, 0, wamp.JSON, 0)
 		c.SendAndSettle(a, `[1,"`+realm+`",`+routertest.CancelAndProgressFeatures+`]`,
@@ -115,7 +116,7 @@ func TestRealmStats(t *testing.T) {
 			c.SendAndSettle(a, `[16,3,{"exclude_me":false},"a.b"]`, `[48,4,{},"p.nobody"]`)
 		}
 		stats := c.Nodes[0].Workers[0].Stats()
-		want := worker.RealmStats{Events: uint64(n) + 1, Calls: uint64(n)} // one event was retained
+		want := session.RealmStats{Events: uint64(n) + 1, Calls: uint64(n)} // one event was retained
 		if got := stats.Realms[c.Nodes[0].Realms.Get(realm).Index]; got != want {
 			t.Errorf("%s: %+v, want %+v", realm, got, want)
 		}

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // roomMember is an anonymous session that sends presence requests without waiting for their
@@ -77,7 +77,7 @@ func (m *roomMember) receive(kind string, msg []byte) {
 // list, and nothing is left after the last one.
 func TestPresenceConvergesInAnyOrder(t *testing.T) {
 	for seed := uint64(1); seed <= testutil.Workload[uint64](40, 10); seed++ {
-		c := routertest.New(t, 2, 2, seed, worker.Limits{})
+		c := routertest.New(t, 2, 2, seed, session.Limits{})
 		random := rand.New(rand.NewPCG(seed, 0))
 		pass := func(d time.Duration) {
 			c.Now += int64(d)

@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
-
-	"pgregory.net/rapid"
 )
 
 // Sessions on two nodes subscribe, unsubscribe, register and unregister at random, often
@@ -17,7 +17,7 @@ import (
 // is refused without effect. A model predicts the receivers of each event.
 func TestI1_RepeatedRequestsAreIdempotent(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		c := routertest.New(t, 2, 2, 0, worker.Limits{})
+		c := routertest.New(t, 2, 2, 0, session.Limits{})
 		subject := []*routertest.Client{
 			c.Join("a", 0, 0, wamp.JSON), c.Join("b", 0, 1, wamp.JSON), c.Join("c", 1, 0, wamp.JSON),
 		}

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // Many pipelined REGISTERs all succeed in a cluster, and the session is paused while too many are
 // pending.
 func TestPipelinedRegistersSucceed(t *testing.T) {
-	c := routertest.New(t, 2, 2, 0, worker.Limits{Waiting: 10})
+	c := routertest.New(t, 2, 2, 0, session.Limits{Waiting: 10})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	for i := range 100 {
 		a.Send(fmt.Sprintf(`[64,%d,{},"p%d"]`, 2*i+1, i))
@@ -44,7 +44,7 @@ func TestPipelinedRegistersSucceed(t *testing.T) {
 // Requests with x_barrier may wait for their full timeout. They do not pause the session, so their
 // number is limited instead.
 func TestBarriersDoNotPauseSession(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{Waiting: 10})
+	c := routertest.New(t, 2, 1, 0, session.Limits{Waiting: 10})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	for i := range 12 {
 		a.Send(fmt.Sprintf(`[32,%d,{"x_barrier":1000},"t%d"]`, i+1, i))
@@ -65,7 +65,7 @@ func TestBarriersDoNotPauseSession(t *testing.T) {
 // A session that ends with many pending requests leaves no state, and the next session in its slot
 // is not paused.
 func TestSessionEndsWithPendingRequests(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{Waiting: 10})
+	c := routertest.New(t, 2, 1, 0, session.Limits{Waiting: 10})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	for i := range 30 {
 		a.Send(fmt.Sprintf(`[64,%d,{},"p%d"]`, i+1, i))

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
@@ -48,8 +49,8 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 		}
 		roster := eventstore.NewRoster(eventstore.RosterConfig{ID: 1, Workers: 1})
 		const clients = 6
-		serializer := func(c worker.Conn) wamp.Serializer { return routertest.AllSerializers[c%3] }
-		sendf := func(c worker.Conn, format string, args ...any) {
+		serializer := func(c session.Conn) wamp.Serializer { return routertest.AllSerializers[c%3] }
+		sendf := func(c session.Conn, format string, args ...any) {
 			both(worker.Input{
 				Kind:  worker.InMessage,
 				Conn:  c,
@@ -57,15 +58,15 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 			})
 		}
 		realm := rapid.SampledFrom(realms).Draw(r, "realm")
-		for c := worker.Conn(1); c <= clients; c++ {
+		for c := session.Conn(1); c <= clients; c++ {
 			both(worker.Input{Kind: worker.InOpened, Conn: c, Serializer: serializer(c), MaxMessage: 512 << (c % 2)})
 			sendf(c, `[1,%q,%s]`, realm, routertest.CancelAndProgressFeatures)
 			sendf(c, `[32,1,{},%q]`, uris[c%2])
 		}
-		client := worker.Conn(1)
+		client := session.Conn(1)
 		topic := uris[0]
 		for range 60 {
-			other := worker.Conn(rapid.IntRange(1, clients).Draw(r, "other"))
+			other := session.Conn(rapid.IntRange(1, clients).Draw(r, "other"))
 			text := fmt.Sprintf("%*d", rapid.SampledFrom([]int{1, 1, 600}).Draw(r, "size"), other)
 			switch rapid.IntRange(0, 17).Draw(r, "what") {
 			case 16:
@@ -137,7 +138,7 @@ func TestHooksEvaluateEachPublicationOfBatch(t *testing.T) {
 	c := clusterWithHooks(t, 1)
 	a := c.Join("a", 0, 0, wamp.MsgPack)
 	c.SendAndSettle(a, `[16,1,{},"a.b",[1]]`)
-	c.Nodes[0].Workers[0].SetHooks([]*worker.InstalledHook{{Counts: new(worker.HookCounts),
+	c.Nodes[0].Workers[0].SetHooks([]*hook.Installed{{Counts: new(hook.Counts),
 		Hook: hookFunc(func(*hook.Message) hook.Verdict {
 			seen++
 			return hook.Verdict{}
@@ -150,7 +151,7 @@ func TestHooksEvaluateEachPublicationOfBatch(t *testing.T) {
 
 // A cached authorizer decision expires after 10 s, even within an uninterrupted publish batch.
 func TestCachedDecisionExpiresWithinPublishBatch(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	authorizer := c.Connect("z", 0, 0, wamp.JSON, 0)
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(authorizer, `[1,"ruled",`+routertest.CancelAndProgressFeatures+`]`, `[64,1,{},"com.auth.ask"]`)

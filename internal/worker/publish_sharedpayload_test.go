@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 const matchingPatterns = 40
@@ -26,7 +26,7 @@ func TestLargeEventReachesEachOfManyPatterns(t *testing.T) {
 	topic := strings.Repeat("t", matchingPatterns)
 	// The larger payload is converted outside the loop for the other serializers.
 	for _, size := range []int{100 << 10, 300 << 10} {
-		c := routertest.New(t, 1, 1, 0, worker.Limits{})
+		c := routertest.New(t, 1, 1, 0, session.Limits{})
 		var subscribers []*routertest.Client
 		for _, s := range routertest.AllSerializers {
 			subscriber := c.Join(s.String(), 0, 0, s)
@@ -65,7 +65,7 @@ func TestLargeEventIsNotCopiedForEachPattern(t *testing.T) {
 	msg := fmt.Appendf(nil, `[16,1,{},%q,[%q]]`, strings.Repeat("t", matchingPatterns), strings.Repeat("x", size))
 	var events, bytes int
 	for _, e := range b.FeedMessage(publisher, msg) {
-		if e.Kind == worker.FxFanout {
+		if e.Kind == session.FxFanout {
 			events++
 			bytes += len(e.Bytes)
 		}

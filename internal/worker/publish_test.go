@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // A forwarded event includes the publisher's identity only if it is disclosed to the receivers.
@@ -19,7 +19,7 @@ func TestFrameNamesPublisherOnlyIfDisclosed(t *testing.T) {
 	b.Tables.Commit()
 	for options, disclosed := range map[string]bool{`{}`: false, `{"disclose_me":true}`: true} {
 		fx := b.FeedMessage(pub, routertest.EncodeFromJSON(t, wamp.MsgPack, `[16,1,`+options+`,"a.b"]`))
-		b.ExpectEffectKinds(fx, worker.FxForward)
+		b.ExpectEffectKinds(fx, session.FxForward)
 		var f wire.Frame
 		if err := f.Parse(fx[0].Bytes); err != nil || f.From.Session == 0 {
 			t.Fatalf("%s: %v, from session %d", options, err, f.From.Session)

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -59,7 +60,7 @@ func TestRandomOperationsP8P20P27(t *testing.T) {
 		shape := shapes[seed%uint64(len(shapes))]
 		t.Run(fmt.Sprintf("%dx%d seed %d", shape[0], shape[1], seed), func(t *testing.T) {
 			s := &storm{
-				Cluster: routertest.New(t, shape[0], shape[1], seed, worker.Limits{}),
+				Cluster: routertest.New(t, shape[0], shape[1], seed, session.Limits{}),
 				r:       rand.New(rand.NewPCG(seed, 99)),
 			}
 			for range 400 {

@@ -3,29 +3,27 @@ package worker
 import (
 	"slices"
 
-	"kleeblatt/dealer"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 )
 
 // onRealmsFreed drops the worker's counters, cached matches and quotas, and idle internal sessions
 // for realms that have been freed.
 func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 	for _, r := range realms {
-		if r.Index < MaxRealmsWithOwnCounters {
-			w.stats.Realms[r.Index] = RealmStats{}
+		if r.Index < session.MaxRealmsWithOwnCounters {
+			w.core.Stats.Realms[r.Index] = session.RealmStats{}
 		}
-		if c := &w.topicMatchCache; r.Index < len(c.realms) {
-			c.realms[r.Index] = nil
-		}
+		w.broker.ForgetRealm(r)
 	}
 
 	// Clearing the whole cache is safe, because open sessions hold their own pointers to their
 	// quotas.
-	w.authorization.cache.quotasByRole = map[quotaKey]*roleQuota{}
+	w.authorization.cache.quotasByRole = map[quotaKey]*session.RoleQuota{}
 
 	var idle []uint32
 	for r, slot := range w.callouts.internalSessionSlots {
-		if r.Freed() && w.outgoingCalls.Pending(dealer.Slot(slot)) == 0 {
+		if r.Freed() && !w.dealer.HasCalls(slot) {
 			delete(w.callouts.internalSessionSlots, r)
 			idle = append(idle, slot)
 		}
@@ -33,6 +31,6 @@ func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 
 	slices.Sort(idle)
 	for _, slot := range idle {
-		w.sessions.releaseSlot(slot)
+		w.core.Sessions.ReleaseSlot(slot)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -12,7 +13,7 @@ import (
 // When the table update overtakes a retained event, the subscriber gets the replay, and the live
 // copy is dropped (P15).
 func TestP15_LiveCopyOfReplayedEventIsDropped(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	b := c.Join("b", 0, 0, wamp.JSON)
 	retained := func(id uint64) []byte {
 		return wire.AppendFrame(nil, &wire.Frame{

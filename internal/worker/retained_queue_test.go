@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
@@ -30,7 +31,7 @@ func deviceTopic(i int) string { return fmt.Sprintf("status.d%05d", i) }
 // newFleet retains one event for each device, and returns a publisher and a dashboard that has not
 // subscribed yet.
 func newFleet(t *testing.T, devices int, value string) (*routertest.Cluster, *routertest.Client, *dashboard) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	c.Nodes[0].UseProductionRetentionLimits()
 	publisher := c.Join("publisher", 0, 0, wamp.JSON)
 	for i := range devices {

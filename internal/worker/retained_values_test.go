@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -45,7 +46,7 @@ func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 		"subscribe old2 old1 table1 table2":        "2 1 2",
 	} {
 		t.Run(steps, func(t *testing.T) {
-			c := routertest.New(t, 1, 1, 0, worker.Limits{})
+			c := routertest.New(t, 1, 1, 0, session.Limits{})
 			n, subscriber := c.Nodes[0], c.Join("subscriber", 0, 0, wamp.JSON)
 			poll := func() {
 				c.Now += int64(60 * time.Millisecond)
@@ -128,7 +129,7 @@ func valuesOf(c *routertest.Client) string {
 
 // One tick must not send all corrections of a topic with many subscribers.
 func TestCorrectionsArePaced(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	subscribers := make([]*routertest.Client, 40)
 	for i := range subscribers {
 		subscribers[i] = c.Join(fmt.Sprint("subscriber", i), 0, 0, wamp.JSON)
@@ -178,7 +179,7 @@ func TestAllRetainedEventsMayChangeAtOnce(t *testing.T) {
 		"beyond it":                    {1 << 20, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := routertest.New(t, 1, 1, 0, worker.Limits{})
+			c := routertest.New(t, 1, 1, 0, session.Limits{})
 			n, dashboard := c.Nodes[0], c.Join("dashboard", 0, 0, wamp.JSON)
 			n.Realms.Retained.SetLimit(test.retainedTotal)
 			retention := tables.NewRetention(tables.RetentionConfig{NodeName: "near", Realms: n.Realms})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -44,7 +45,7 @@ func advanceTwoSeconds(c *routertest.Cluster) {
 }
 
 func TestPublicationHasOneVersion(t *testing.T) {
-	c := routertest.New(t, 2, 2, 0, worker.Limits{})
+	c := routertest.New(t, 2, 2, 0, session.Limits{})
 	c.Now += int64(time.Second)
 	publisher, live, other := c.Join("p", 0, 0, wamp.JSON), c.Join("l", 1, 0, wamp.JSON), c.Join("o", 1, 1, wamp.JSON)
 	c.SendAndSettle(live, `[32,1,{"x_corrections":true},"t"]`)
@@ -76,7 +77,7 @@ func TestPublicationHasOneVersion(t *testing.T) {
 }
 
 func TestVersionsOfOtherEvents(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	page := c.Join("page", 0, 0, wamp.JSON)
 	addRemoteValue(t, c.Nodes[0].Retention, valueFrame("t", 1), 1<<40)
 	c.SendAndSettle(page, `[32,1,{"get_retained":true,"x_corrections":true},"t"]`)
@@ -102,7 +103,7 @@ func TestVersionsOfOtherEvents(t *testing.T) {
 
 // The event comes from a node whose clock is ahead, and its table change has not arrived.
 func TestResponseToAnEventHasAHigherVersion(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	page := c.Join("page", 0, 0, wamp.JSON)
 	c.SendAndSettle(page, `[32,1,{"x_corrections":true},"t"]`)
 	feedLiveValue(c, valueFrame("t", 1), 1<<56)
@@ -118,7 +119,7 @@ func TestResponseToAnEventHasAHigherVersion(t *testing.T) {
 // The values 1 and 2 precede the SUBSCRIBE, and 3 and 4 follow it. The tables have all of them
 // before the replay reaches their topics.
 func TestLaterPageHidesOnlyEarlierEvents(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	n := c.Nodes[0]
 	page := &dashboard{Client: c.Join("page", 0, 0, wamp.JSON)}
 	addRemoteValue(t, n.Retention, valueFrame("t.a", 2), 2)

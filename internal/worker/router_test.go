@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
@@ -20,7 +21,7 @@ import (
 
 // P2: one frame however many subscriptions match on the other node, and one post per worker.
 func TestOneFramePerNodeAndWorkerP2(t *testing.T) {
-	c := routertest.New(t, 3, 2, 0, worker.Limits{})
+	c := routertest.New(t, 3, 2, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	var all []*routertest.Client
 	for i := range 12 {
@@ -52,7 +53,7 @@ func TestOneFramePerNodeAndWorkerP2(t *testing.T) {
 
 // P18: each subscriber of each kind gets its own details.
 func TestEachMatchPolicyGetsItsOwnDetailsP18(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.MsgPack)
 	var exact, prefix []*routertest.Client
 	for i := range 50 {
@@ -92,7 +93,7 @@ func TestPayloadBytesAreNotTouchedP23(t *testing.T) {
 	}
 	for _, s := range routertest.AllSerializers {
 		for _, nodes := range []int{1, 2} {
-			c := routertest.New(t, nodes, 1, 0, worker.Limits{})
+			c := routertest.New(t, nodes, 1, 0, session.Limits{})
 			a := c.Join("a", 0, 0, s)
 			b := c.Join("b", nodes-1, 0, s)
 			c.SendAndSettle(b, `[32,1,{},"a.b"]`, `[64,2,{},"p.q"]`)
@@ -117,7 +118,7 @@ func TestPayloadBytesAreNotTouchedP23(t *testing.T) {
 // IDS-01, IDS-02, IDS-03: session and publication ids are spread over the whole range, unique, and
 // name the worker.
 func TestIDsAreUniformIDS02IDS03(t *testing.T) {
-	c := routertest.New(t, 1, 3, 0, worker.Limits{})
+	c := routertest.New(t, 1, 3, 0, session.Limits{})
 	seen := map[uint64]bool{}
 	high := 0
 	check := func(id uint64) {
@@ -153,7 +154,7 @@ func TestIDsAreUniformIDS02IDS03(t *testing.T) {
 
 // IDS-08: request ids wrap from 2^53 to 1.
 func TestRequestIDsWrapIDS08(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
 	a.Send(`[1,"strict",{"roles":{"publisher":{}}}]`)
 	w := c.Nodes[0].Workers[0]
@@ -170,7 +171,7 @@ func TestRequestIDsWrapIDS08(t *testing.T) {
 func TestOrderPUB10CAL06P8(t *testing.T) {
 	const n = 1500
 	for seed := uint64(1); seed <= 3; seed++ {
-		c := routertest.New(t, 2, 2, seed, worker.Limits{})
+		c := routertest.New(t, 2, 2, seed, session.Limits{})
 		a := c.Join("a", 0, 1, wamp.MsgPack)
 		b := c.Join("b", 1, 0, wamp.CBOR)
 		c.SendAndSettle(b,
@@ -215,7 +216,7 @@ func TestOrderPUB10CAL06P8(t *testing.T) {
 
 // SHR-06: the random policy selects all callees about equally often.
 func TestRandomPolicySHR06(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	var callees []*routertest.Client
 	for range 3 {
@@ -313,15 +314,15 @@ func TestAnnouncedFeaturesHaveScenariosP26(t *testing.T) {
 // wake-up.
 func TestWakeUpsHND14(t *testing.T) {
 	b := routertest.NewBench(t, 1)
-	wake := func(fx []worker.Effect) (at int64) {
+	wake := func(fx []session.Effect) (at int64) {
 		for i := range fx {
-			if fx[i].Kind == worker.FxWakeAt {
+			if fx[i].Kind == session.FxWakeAt {
 				at = fx[i].N
 			}
 		}
 		return at
 	}
-	step := func(in worker.Input) []worker.Effect {
+	step := func(in worker.Input) []session.Effect {
 		b.Effects = b.Worker.Step(&in, b.Effects[:0])
 		return b.Effects
 	}
@@ -342,7 +343,7 @@ func TestWakeUpsHND14(t *testing.T) {
 }
 
 func TestTooManySessions(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{Sessions: 2})
+	c := routertest.New(t, 1, 1, 0, session.Limits{Sessions: 2})
 	for i := range 3 {
 		conn := c.Connect("a", 0, 0, wamp.JSON, 0)
 		if conn.Closed != (i == 2) {
@@ -355,11 +356,12 @@ func TestTooManySessions(t *testing.T) {
 func TestMessageBounds(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	fx := b.Step(worker.Input{Kind: worker.InOpened, Conn: 1, Serializer: wamp.JSON})
-	if fx[0].Kind != worker.FxSetMessageLimit || fx[0].N != worker.DefaultHelloBytes {
+	if fx[0].Kind != session.FxSetMessageLimit || fx[0].N != worker.DefaultHelloBytes {
 		t.Errorf("before HELLO: %+v", fx[0])
 	}
 	fx = b.FeedMessage(1, []byte(`[1,"r",`+routertest.CancelAndProgressFeatures+`]`))
-	if fx[0].Kind != worker.FxSetMessageLimit || fx[0].N != worker.DefaultMessageBytes || fx[1].Kind != worker.FxSend {
+	if fx[0].Kind != session.FxSetMessageLimit || fx[0].N != worker.DefaultMessageBytes ||
+		fx[1].Kind != session.FxSend {
 		t.Errorf("behind HELLO: %+v", fx)
 	}
 }
@@ -377,7 +379,7 @@ func TestMemoryPerIdleSession(t *testing.T) {
 	hello := []byte(`[1,"r",{"roles":{"subscriber":{}}}]`)
 	sub := []byte(`[32,1,{},"a.b"]`)
 	before := testutil.LiveHeap()
-	for c := worker.Conn(1); c <= n; c++ {
+	for c := session.Conn(1); c <= n; c++ {
 		b.Step(worker.Input{Kind: worker.InOpened, Conn: c, Serializer: wamp.MsgPack - 1})
 		b.FeedMessage(c, hello)
 		b.ApplyProposals(b.FeedMessage(c, sub))
@@ -407,7 +409,7 @@ func TestFramesWithoutPayload(t *testing.T) {
 
 // A reply is accepted only from the called node, and for the calling session.
 func TestReplyFromWrongNodeOrSessionIsIgnored(t *testing.T) {
-	c := routertest.New(t, 3, 1, 0, worker.Limits{})
+	c := routertest.New(t, 3, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.JSON)
 	c.SendAndSettle(b, `[64,1,{},"p.q"]`)
@@ -438,7 +440,7 @@ func TestReplyFromWrongNodeOrSessionIsIgnored(t *testing.T) {
 
 // CAN-02: a call that was killed while its callee refuses it ends; it does not go to another.
 func TestKilledCallIsNotTriedAgainCAN02(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.JSON)
 	d := c.Join("d", 1, 0, wamp.JSON)
@@ -464,7 +466,7 @@ func TestOneSidedLossEndsCallsOnBothSidesLEV04(t *testing.T) {
 		`the callee left or lost its connection; the call may have run`,
 	} {
 		wantError := fmt.Sprintf(`[8,48,1,{},"wamp.error.canceled",["the call to \"p.q\" failed: %s"]]`, reason)
-		c := routertest.New(t, 2, 1, 0, worker.Limits{})
+		c := routertest.New(t, 2, 1, 0, session.Limits{})
 		a := c.Join("a", 0, 0, wamp.JSON)
 		b := c.Join("b", 1, 0, wamp.JSON)
 		c.SendAndSettle(b, `[64,1,{},"p.q"]`)
@@ -484,7 +486,7 @@ func TestOneSidedLossEndsCallsOnBothSidesLEV04(t *testing.T) {
 
 // CAN-01, LEV-01: an interrupted callee gets no second INTERRUPT when its caller's node is lost.
 func TestKilledInvocationIsInterruptedOnce(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.JSON)
 	c.SendAndSettle(b, `[64,1,{},"p.q"]`)
@@ -505,7 +507,7 @@ func TestKilledInvocationIsInterruptedOnce(t *testing.T) {
 
 // Calls go to nodes that can be reached where there are any, until the other is back.
 func TestCallsAvoidLostNodes(t *testing.T) {
-	c := routertest.New(t, 3, 1, 0, worker.Limits{})
+	c := routertest.New(t, 3, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.JSON)
 	d := c.Join("d", 2, 0, wamp.JSON)
@@ -526,7 +528,7 @@ func TestCallsAvoidLostNodes(t *testing.T) {
 // A full link pauses a publisher only while the peer is reachable, so a partition does not block
 // the publishers on this side.
 func TestLostNodePausesNoPublisher(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.JSON)
 	c.SendAndSettle(b, `[32,1,{},"a.b"]`)
@@ -557,7 +559,7 @@ func TestLostNodePausesNoPublisher(t *testing.T) {
 // packets, must not block publications to other nodes. Once the link moves, publishers wait for it
 // again.
 func TestStuckLinkPausesPublisherOnce(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	b := c.Join("b", 1, 0, wamp.JSON)
 	c.SendAndSettle(b, `[32,1,{},"a.b"]`)
@@ -614,7 +616,7 @@ func TestStuckLinkPausesPublisherOnce(t *testing.T) {
 // pauses them only once.
 func TestSlowReaderKeepsSendersPausedP13(t *testing.T) {
 	for _, far := range []int{0, 1} {
-		c := routertest.New(t, 2, 1, 0, worker.Limits{})
+		c := routertest.New(t, 2, 1, 0, session.Limits{})
 		a := c.Join("a", 0, 0, wamp.JSON)
 		b := c.Join("b", far, 0, wamp.JSON)
 		c.SendAndSettle(b, `[32,1,{},"a.b"]`)
@@ -656,7 +658,7 @@ func TestSlowReaderKeepsSendersPausedP13(t *testing.T) {
 // read, the publisher waits for one more pause.
 func TestSendersStayPausedWhileNodeWritesP13(t *testing.T) {
 	for _, far := range []int{0, 1} {
-		c := routertest.New(t, 2, 1, 0, worker.Limits{})
+		c := routertest.New(t, 2, 1, 0, session.Limits{})
 		a := c.Join("a", 0, 0, wamp.JSON)
 		b := c.Join("b", far, 0, wamp.JSON)
 		c.SendAndSettle(b, `[32,1,{},"a.b"]`)
@@ -690,7 +692,7 @@ func TestSendersStayPausedWhileNodeWritesP13(t *testing.T) {
 // P34: an event that a receiver's serializer cannot represent is skipped for that receiver and
 // counted. All other receivers get it, and the publisher is unaffected.
 func TestUnrepresentableEventSkipsOnlyItsReceiverP34(t *testing.T) {
-	c := routertest.New(t, 2, 2, 0, worker.Limits{})
+	c := routertest.New(t, 2, 2, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.MsgPack)
 	others := map[string]*routertest.Client{}
 	for node := range 2 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/golden"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/testing/testutil"
@@ -132,9 +133,9 @@ var (
 )
 
 func play(t testing.TB, scene string, p stage) string {
-	limits := worker.Limits{Calls: 20, Subscriptions: 20, Registrations: 20, SlowConsumer: worker.Disconnect}
+	limits := session.Limits{Calls: 20, Subscriptions: 20, Registrations: 20, SlowConsumer: session.Disconnect}
 	if strings.Contains(scene, "\npolicy drop") {
-		limits.SlowConsumer = worker.DropEvents
+		limits.SlowConsumer = session.DropEvents
 	}
 	x := &player{
 		Cluster: routertest.New(t, p.nodes, p.workers, p.seed, limits), t: t, p: p,

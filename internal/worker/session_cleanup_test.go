@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -15,7 +16,7 @@ import (
 // and leaves no state.
 func TestLargeSessionIsCleanedUpInSteps(t *testing.T) {
 	const many = 4 * worker.LeaveStep
-	c := routertest.New(t, 2, 2, 0, worker.Limits{Subscriptions: 2 * many, Registrations: 2 * many})
+	c := routertest.New(t, 2, 2, 0, session.Limits{Subscriptions: 2 * many, Registrations: 2 * many})
 	for index := range 2 {
 		watcher := c.Join("watcher", 1, 0, wamp.JSON)
 		c.SendAndSettle(watcher, `[32,1,{},"wamp.session.on_leave"]`)

@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/reserve"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -41,31 +42,31 @@ func connectionDetails(c *auth.Channel, s wamp.Serializer) codec.Dict {
 }
 
 // Connection returns the connection and serializer of an open session of this worker.
-func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool) {
-	slot, ok := w.sessionByID(session)
-	if !ok || w.sessions.sessions[slot].state != stateOpen {
+func (w *Worker) Connection(sessionID uint64) (c session.Conn, s wamp.Serializer, ok bool) {
+	slot, ok := w.core.SessionByID(sessionID)
+	if !ok || w.core.Sessions.BySlot[slot].State != session.StateOpen {
 		return 0, 0, false
 	}
-	r := &w.sessions.receivers[slot]
-	return r.conn, r.serializer, true
+	r := &w.core.Sessions.Receivers[slot]
+	return r.Conn, r.Serializer, true
 }
 
 // UserOfSession returns the realm and authid of an open session of a worker.
 func (w *Worker) UserOfSession(session uint64) (realm, authID string, ok bool) {
-	slot, ok := w.sessionByID(session)
+	slot, ok := w.core.SessionByID(session)
 	if !ok {
 		return "", "", false
 	}
-	u := w.sessions.sessions[slot].user()
-	return u.realm, u.authID, true
+	u := w.core.Sessions.BySlot[slot].User()
+	return u.Realm, u.AuthID, true
 }
 
 // Owner returns the realm and user that are charged for a connection's memory, or the zero value
 // before WELCOME. The method changes no state, so it may be called while the effects of a step are
 // carried out.
-func (w *Worker) Owner(c Conn) reserve.Owner {
-	if slot, ok := w.sessions.byConn.get(uint64(c)); ok && w.sessions.sessions[slot].role != nil {
-		return w.sessions.sessions[slot].poolOwner()
+func (w *Worker) Owner(c session.Conn) reserve.Owner {
+	if slot, ok := w.core.Sessions.ByConn.Get(uint64(c)); ok && w.core.Sessions.BySlot[slot].Role != nil {
+		return w.core.Sessions.BySlot[slot].PoolOwner()
 	}
 	return reserve.Owner{}
 }
@@ -81,7 +82,7 @@ func EncodeConnectionDetails(c auth.Channel, s wamp.Serializer) []byte {
 
 // toMsgPack converts one value from serializer s to MessagePack.
 func (w *Worker) toMsgPack(s wamp.Serializer, value []byte) ([]byte, error) {
-	return transcodeValue(&w.transcoding.transcoder, s, wamp.MsgPack, codec.EncodedValue(value))
+	return transcodeValue(&w.core.Transcoding.Transcoder, s, wamp.MsgPack, codec.EncodedValue(value))
 }
 
 // encodeExtraForAuthenticator returns HELLO's complete authextra in MessagePack, or the reason to
@@ -145,7 +146,3 @@ func (w *Worker) encodePublicAuthExtra(s wamp.Serializer, dict []byte) codec.Enc
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{public}, nil)
 	return codec.EncodedValue(p.Raw[1:]) // strip the enclosing list
 }
-
-// IndexOfSessionOwner returns the index of the worker that owns a session, on a node with that many
-// workers.
-func IndexOfSessionOwner(session uint64, workers int) int { return int(session % uint64(workers)) }

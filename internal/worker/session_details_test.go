@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -20,7 +21,7 @@ func TestSessionDetailsLikeCrossbar(t *testing.T) {
 }
 
 func sessionDetailsLikeCrossbar(t *testing.T, kind wamp.Serializer) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	watcher := c.Connect("watcher", 1, 0, wamp.JSON, 0)
 	c.SendAndSettle(watcher, `[1,"like",`+routertest.CancelAndProgressFeatures+`]`,
 		`[32,1,{},"wamp.session.on_join"]`, `[32,2,{},"wamp.session.on_leave"]`)
@@ -73,7 +74,7 @@ func sessionDetailsLikeCrossbar(t *testing.T, kind wamp.Serializer) {
 // Every node stores a client's public authextra, so it is bounded, and entries that do not fit are
 // omitted.
 func TestPublicAuthExtraIsBounded(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	w := c.Nodes[0].Workers[0]
 	public := w.PublicExtra(wamp.JSON, []byte(`{"long":"`+strings.Repeat("x", 2000)+`","authid":"a"}`))
 	if len(public) > worker.MaxShownExtra || !strings.Contains(string(public), "authid") {

@@ -4,9 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/dealer"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wamp/codec"
 )
 
 // A draining node closes its sessions gradually, so that their clients do not all reconnect to the
@@ -39,7 +38,7 @@ type drainSchedule struct {
 // drainingSession is a session of a draining worker whose close has to wait.
 type drainingSession struct {
 	slot uint32
-	conn Conn
+	conn session.Conn
 	// pendingCallIDs holds the ids of the calls that the session had in flight when the drain
 	// started to close it. Once these calls and the session's invocations have ended, it may start
 	// only meta calls, and GOODBYE waits for just the calls that are in flight at that time.
@@ -48,12 +47,9 @@ type drainingSession struct {
 
 // drainState is the progress of a node's shutdown.
 type drainState struct {
-	worker      *Worker
-	sessions    *sessionTable
-	calls       *dealer.Calls
-	invocations *dealer.Invocations
+	worker   *Worker
+	sessions *session.Table
 
-	isDraining            bool // the node is draining and refuses new sessions; never reset
 	schedule              drainSchedule
 	sessionsAwaitingCalls []drainingSession // sessions whose GOODBYE waits for calls in flight
 	postponedCloses       postponedCloses
@@ -63,9 +59,9 @@ type drainState struct {
 // start begins to close all sessions. The parameter within is the time, in nanoseconds, over which
 // the closes are spread.
 func (d *drainState) start(now, within int64) {
-	d.isDraining = true
-	for slot := range d.sessions.sessions {
-		if d.sessions.sessions[slot].state == stateOpening {
+	d.worker.core.Shutdown.IsDraining = true
+	for slot := range d.sessions.BySlot {
+		if d.sessions.BySlot[slot].State == session.StateOpening {
 			d.worker.closeForShutdown(uint32(slot))
 		}
 	}
@@ -82,9 +78,9 @@ func (d *drainState) drainDueSessions(now int64) {
 	elapsed := now - t.startedAt
 	due := sessionsClosedAtDrainStart + max(elapsed/drainPollInterval, t.totalSessions*elapsed/t.durationNanos)
 
-	for ; t.closesStarted < due && t.nextSlot < len(d.sessions.sessions); t.nextSlot++ {
+	for ; t.closesStarted < due && t.nextSlot < len(d.sessions.BySlot); t.nextSlot++ {
 		slot := uint32(t.nextSlot)
-		if d.sessions.sessions[slot].state != stateOpen {
+		if d.sessions.BySlot[slot].State != session.StateOpen {
 			continue
 		}
 
@@ -100,17 +96,13 @@ func (d *drainState) drainDueSessions(now int64) {
 // drainAfterCalls lets a session finish its calls. It gets no new invocations, but may make new
 // calls, because its current work may need them.
 func (d *drainState) drainAfterCalls(slot uint32) {
-	x := drainingSession{slot: slot, conn: d.sessions.receivers[slot].conn, pendingCallIDs: d.callIDsOf(slot)}
-	d.worker.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
+	x := drainingSession{
+		slot:           slot,
+		conn:           d.sessions.Receivers[slot].Conn,
+		pendingCallIDs: d.worker.dealer.CallIDsOf(slot, true),
+	}
+	d.worker.core.OverrideQuota(slot, func(q *session.RoleQuota) { q.Invocations = 0 })
 	d.sessionsAwaitingCalls = append(d.sessionsAwaitingCalls, x)
-}
-
-func (d *drainState) callIDsOf(slot uint32) (ids []uint64) {
-	d.calls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
-		ids = append(ids, c.ID)
-		return true
-	})
-	return ids
 }
 
 // advance closes the sessions that the drain's schedule has reached, and those in
@@ -118,21 +110,21 @@ func (d *drainState) callIDsOf(slot uint32) (ids []uint64) {
 func (d *drainState) advance(now int64) {
 	d.drainDueSessions(now)
 	d.sessionsAwaitingCalls = slices.DeleteFunc(d.sessionsAwaitingCalls, func(x drainingSession) bool {
-		return d.sessions.sessions[x.slot].state != stateOpen || d.sessions.receivers[x.slot].conn != x.conn
+		return d.sessions.BySlot[x.slot].State != session.StateOpen || d.sessions.Receivers[x.slot].Conn != x.conn
 	})
 
 	remaining := d.sessionsAwaitingCalls[:0]
 	for _, x := range d.sessionsAwaitingCalls {
 		x.pendingCallIDs = slices.DeleteFunc(x.pendingCallIDs, func(id uint64) bool {
-			return d.calls.FindByID(id) == nil
+			return !d.worker.dealer.IsCallPending(id)
 		})
 		switch {
-		case len(x.pendingCallIDs) > 0 || d.invocations.Pending(dealer.Slot(x.slot)) > 0:
+		case len(x.pendingCallIDs) > 0 || d.worker.dealer.HasInvocations(x.slot):
 		// The session keeps waiting for its calls and invocations.
-		case d.hasWorkInFlight(x.slot) && d.sessions.sessions[x.slot].role.Calls > 0:
+		case d.hasWorkInFlight(x.slot) && d.sessions.BySlot[x.slot].Role.Calls > 0:
 			// Without this restriction, a client that calls continuously would never become idle.
-			d.worker.overrideQuota(x.slot, (*roleQuota).allowOnlyMetaCalls)
-			x.pendingCallIDs = d.callIDsOf(x.slot)
+			d.worker.core.OverrideQuota(x.slot, (*session.RoleQuota).AllowOnlyMetaCalls)
+			x.pendingCallIDs = d.worker.dealer.CallIDsOf(x.slot, true)
 		case !d.awaitsOutputOrBackend(x.slot):
 			d.worker.queueGoodbye(x.slot)
 			continue
@@ -143,37 +135,14 @@ func (d *drainState) advance(now int64) {
 	clear(d.sessionsAwaitingCalls[len(remaining):])
 	d.sessionsAwaitingCalls = remaining
 
-	if len(remaining) > 0 || d.schedule.nextSlot < len(d.sessions.sessions) {
-		d.worker.timers.add(timer{dueAt: now + drainPollInterval, kind: drainTimer})
+	if len(remaining) > 0 || d.schedule.nextSlot < len(d.sessions.BySlot) {
+		d.worker.core.Timers.Add(session.Timer{DueAt: now + drainPollInterval, Kind: session.DrainTimer})
 	}
 }
 
 // Some client libraries reconnect after a lost connection, but treat GOODBYE and ABORT as final. A
 // draining node closes their connections without either message, or every rolling restart would
 // disconnect their users for good.
-
-// DrainClose selects the clients that a draining worker disconnects without GOODBYE or ABORT.
-type DrainClose uint8
-
-const (
-	// DrainCloseNone selects no client, so all clients get GOODBYE or ABORT.
-	DrainCloseNone DrainClose = iota
-	// DrainCloseKnownLibraries selects the clients that take GOODBYE as final (except in strict
-	// realms), and clients that have not sent HELLO.
-	DrainCloseKnownLibraries
-	// DrainCloseAll selects all clients except the HTTP bridge.
-	DrainCloseAll
-)
-
-// appliesToClient reports whether the client that sent this HELLO is to be disconnected without
-// GOODBYE.
-func (d DrainClose) appliesToClient(inStrictRealm bool, h *codec.Hello) bool {
-	if d != DrainCloseKnownLibraries || inStrictRealm {
-		// The HTTP bridge needs GOODBYE, which it passes on to its event streams.
-		return d == DrainCloseAll && string(h.Agent) != wamp.BridgeAgent
-	}
-	return h.TakesGoodbyeAsFinal()
-}
 
 // postponedCloses holds the sessions whose close has to wait until the node's other clients have
 // left.
@@ -185,13 +154,13 @@ type postponedCloses struct {
 // postponeClose reports whether a drain must leave an idle session open until the node's other
 // clients have left, and records the session if so. The session may make only meta calls meanwhile.
 func (d *drainState) postponeClose(slot uint32) bool {
-	r := &d.sessions.receivers[slot]
-	if !d.postponedCloses.isEnabled || !r.drainWithoutGoodbye {
+	r := &d.sessions.Receivers[slot]
+	if !d.postponedCloses.isEnabled || !r.DrainWithoutGoodbye {
 		return false
 	}
 
-	d.worker.overrideQuota(slot, (*roleQuota).allowOnlyMetaCalls)
-	d.postponedCloses.sessions = append(d.postponedCloses.sessions, drainingSession{slot: slot, conn: r.conn})
+	d.worker.core.OverrideQuota(slot, (*session.RoleQuota).AllowOnlyMetaCalls)
+	d.postponedCloses.sessions = append(d.postponedCloses.sessions, drainingSession{slot: slot, conn: r.Conn})
 	return true
 }
 
@@ -199,7 +168,7 @@ func (d *drainState) setPostponeCloses(enabled bool) {
 	waiting := d.postponedCloses.sessions
 	d.postponedCloses = postponedCloses{isEnabled: enabled}
 	for _, x := range waiting {
-		if d.sessions.sessions[x.slot].state == stateOpen && d.sessions.receivers[x.slot].conn == x.conn {
+		if d.sessions.BySlot[x.slot].State == session.StateOpen && d.sessions.Receivers[x.slot].Conn == x.conn {
 			d.worker.queueGoodbye(x.slot)
 		}
 	}
@@ -209,37 +178,22 @@ func (d *drainState) setPostponeCloses(enabled bool) {
 // clients have left. The number includes sessions that have ended since.
 func (w *Worker) Postponed() int { return len(w.drainState.postponedCloses.sessions) }
 
-// overrideQuota gives one session a modified copy of its role's quota.
-func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
-	q := *w.sessions.sessions[slot].role
-	change(&q)
-	w.sessions.sessions[slot].role = &q
-}
-
 // closeForShutdown ends a session or a login, because the node is shutting down.
 func (w *Worker) closeForShutdown(slot uint32) {
-	w.newestSubscriptions.flushSession(slot)
+	w.broker.FlushNewest(slot)
 	switch {
-	case w.sessions.receivers[slot].drainWithoutGoodbye:
-		w.closeWithoutGoodbye(slot, wamp.CloseSystemShutdown, "")
-	case w.sessions.sessions[slot].state == stateOpening:
-		w.abortSession(slot, wamp.CloseSystemShutdown, "this router is shutting down")
+	case w.core.Sessions.Receivers[slot].DrainWithoutGoodbye:
+		w.core.CloseWithoutGoodbye(slot, wamp.CloseSystemShutdown, "")
+	case w.core.Sessions.BySlot[slot].State == session.StateOpening:
+		w.core.AbortSession(slot, wamp.CloseSystemShutdown, "this router is shutting down")
 	default:
-		w.sendGoodbye(slot, wamp.CloseSystemShutdown, stateAwaitingGoodbye)
-		w.awaitGoodbye(slot)
+		w.core.SendGoodbye(slot, wamp.CloseSystemShutdown, session.StateAwaitingGoodbye)
+		w.core.AwaitGoodbye(slot)
 	}
 }
 
-// closeWithoutGoodbye disconnects a client that would not return after GOODBYE. The reason and the
-// text are for the log.
-func (w *Worker) closeWithoutGoodbye(slot uint32, reason, text string) {
-	w.setEndReason(End{Cause: EndByRouter, Reason: reason, Text: text})
-	w.terminateSession(slot, stateClosing)
-	w.emitEffect(Effect{Kind: FxClose, Conn: w.sessions.receivers[slot].conn, GoingAway: true})
-}
-
 func (d *drainState) hasWorkInFlight(slot uint32) bool {
-	return d.calls.Pending(dealer.Slot(slot))+d.invocations.Pending(dealer.Slot(slot)) > 0 ||
+	return d.worker.dealer.HasCalls(slot) ||
 		d.awaitsOutputOrBackend(slot)
 }
 
@@ -247,6 +201,17 @@ func (d *drainState) awaitsOutputOrBackend(slot uint32) bool {
 	w := d.worker
 	b := w.inboxes.bySlot[slot]
 	hasRequests := b != nil && len(b.messages) > 0 && !b.awaitsAuthorizer // that wait has its own rule
-	return w.transcoding.heldOutput.hasOutputFor(d.sessions.receivers[slot].conn) || hasRequests ||
+	return w.core.Transcoding.HeldOutput.HasOutputFor(d.sessions.Receivers[slot].Conn) || hasRequests ||
 		w.callouts.awaitsBackend(slot, d.schedule.startedAt)
+}
+
+// queueGoodbye ends a session of a draining node once the other nodes have received the session's
+// publications.
+func (w *Worker) queueGoodbye(slot uint32) {
+	w.core.OverrideQuota(slot, func(q *session.RoleQuota) { q.Invocations = 0 })
+	if w.drainState.postponeClose(slot) {
+		return
+	}
+
+	w.broker.CloseAfterSync(slot)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -14,7 +15,7 @@ import (
 func TestDrainClosesSessionsGradually(t *testing.T) {
 	const within, look = 4 * time.Second, 10 * time.Millisecond
 	for _, many := range []int{10, 3000} {
-		c := routertest.New(t, 1, 1, 0, worker.Limits{GoodbyeTimeout: time.Hour})
+		c := routertest.New(t, 1, 1, 0, session.Limits{GoodbyeTimeout: time.Hour})
 		notified := 0
 		for range many {
 			c.Join("client", 0, 0, wamp.JSON).OnReceive = func(string, []byte) { notified++ }
@@ -44,7 +45,7 @@ func TestDrainClosesSessionsGradually(t *testing.T) {
 // The client's second call delays its GOODBYE. A third one must not, but the client still has to
 // discard its testaments.
 func TestDrainAllowsMetaCallsUntilGoodbye(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{GoodbyeTimeout: time.Hour})
+	c := routertest.New(t, 2, 1, 0, session.Limits{GoodbyeTimeout: time.Hour})
 	caller := c.Join("caller", 0, 0, wamp.JSON)
 	callee := c.Join("callee", 1, 0, wamp.JSON)
 	var received string
@@ -72,7 +73,7 @@ func TestDrainAllowsMetaCallsUntilGoodbye(t *testing.T) {
 
 // In a new session the callee's count would start over, so a drain waits for its late responses.
 func TestDrainWaitsForAbandonedHandlers(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{GoodbyeTimeout: time.Hour})
+	c := routertest.New(t, 1, 1, 0, session.Limits{GoodbyeTimeout: time.Hour})
 	caller := c.Join("caller", 0, 0, wamp.JSON)
 	callee := c.Join("callee", 0, 0, wamp.JSON)
 	c.SendAndSettle(callee, `[64,1,{"concurrency":1,"x_late_response":true},"p.q"]`)

@@ -4,15 +4,16 @@ import (
 	"errors"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
 
 // ends returns the session ends that the effects report.
-func ends(fx []worker.Effect) (out []worker.End) {
+func ends(fx []session.Effect) (out []session.End) {
 	for i := range fx {
-		if fx[i].Kind == worker.FxLogSessionEnd {
+		if fx[i].Kind == session.FxLogSessionEnd {
 			out = append(out, *fx[i].End)
 		}
 	}
@@ -25,35 +26,35 @@ func TestSessionEndIsReportedWithCause(t *testing.T) {
 	for name, c := range map[string]struct {
 		in      worker.Input
 		message string // message from the client; if empty, in is used
-		want    worker.End
+		want    session.End
 	}{
 		"GOODBYE": {
 			message: `[6,{},"com.app.done"]`,
-			want:    worker.End{Cause: worker.EndClientGoodbye, Reason: "com.app.done"},
+			want:    session.End{Cause: session.EndClientGoodbye, Reason: "com.app.done"},
 		},
 		"ABORT": {
 			message: `[3,{},"com.app.broken"]`,
-			want:    worker.End{Cause: worker.EndAborted, Reason: "com.app.broken"},
+			want:    session.End{Cause: session.EndAborted, Reason: "com.app.broken"},
 		},
 		"violation": {
 			message: `[1,"r",{}]`,
-			want:    worker.End{Cause: worker.EndByRouter, Reason: wamp.ErrProtocolViolation},
+			want:    session.End{Cause: session.EndByRouter, Reason: wamp.ErrProtocolViolation},
 		},
 		"lost": {
 			in:   worker.Input{Kind: worker.InClosed, Lost: cut},
-			want: worker.End{Cause: worker.EndConnectionLost, Lost: cut},
+			want: session.End{Cause: session.EndConnectionLost, Lost: cut},
 		},
-		"closed": {in: worker.Input{Kind: worker.InClosed}, want: worker.End{Cause: worker.EndConnectionLost}},
+		"closed": {in: worker.Input{Kind: worker.InClosed}, want: session.End{Cause: session.EndConnectionLost}},
 		"full queue": {
 			in:   worker.Input{Kind: worker.InOutboxPressure, Level: 2, On: true},
-			want: worker.End{Cause: worker.EndSlowConsumer},
+			want: session.End{Cause: session.EndSlowConsumer},
 		},
 		"shutting down": {
 			in:   worker.Input{Kind: worker.InDrain},
-			want: worker.End{Cause: worker.EndByRouter, Reason: wamp.CloseSystemShutdown},
+			want: session.End{Cause: session.EndByRouter, Reason: wamp.CloseSystemShutdown},
 		},
 		"killed": {in: worker.Input{Kind: worker.InKill, Err: "com.app.out", By: "ann"},
-			want: worker.End{Cause: worker.EndKilled, Reason: "com.app.out", By: "ann"}},
+			want: session.End{Cause: session.EndKilled, Reason: "com.app.out", By: "ann"}},
 	} {
 		b := routertest.NewBench(t, 1)
 		conn, session := b.Join(wamp.JSON)
@@ -84,7 +85,7 @@ func TestSessionEndIsReportedWithCause(t *testing.T) {
 // A failed login is reported, but not a connection that just closes.
 func TestFailedLoginIsReported(t *testing.T) {
 	b := routertest.NewBench(t, 1)
-	for conn, message := range map[worker.Conn]string{1: `[1,"nowhere",{"roles":{"caller":{}}}]`, 2: ""} {
+	for conn, message := range map[session.Conn]string{1: `[1,"nowhere",{"roles":{"caller":{}}}]`, 2: ""} {
 		b.Step(worker.Input{Kind: worker.InOpened, Conn: conn, Serializer: wamp.JSON})
 		if message == "" {
 			if got := ends(b.Step(worker.Input{Kind: worker.InClosed, Conn: conn})); len(got) > 0 {

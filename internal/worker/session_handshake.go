@@ -7,40 +7,44 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
 func (w *Worker) onConnectionOpened(in *Input) {
 	// If the connection id was reused, its old connection is gone.
-	if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok {
-		w.terminateSession(slot, stateClosing)
-		w.sessions.remove(slot)
+	if slot, ok := w.core.Sessions.ByConn.Get(uint64(in.Conn)); ok {
+		w.terminateSession(slot, session.StateClosing)
+		w.core.Sessions.Remove(slot)
 	}
 
-	if in.Serializer == 0 || in.Serializer >= wamp.SerializerBound || w.sessions.usedSlotCount() >= w.limits.Sessions {
-		w.emitEffect(Effect{Kind: FxResetConnection, Conn: in.Conn})
+	if in.Serializer == 0 || in.Serializer >= wamp.SerializerBound ||
+		w.core.Sessions.UsedSlotCount() >= w.core.Limits.Sessions {
+		w.core.EmitEffect(session.Effect{Kind: session.FxResetConnection, Conn: in.Conn})
 		return
 	}
 
-	slot := w.allocateSessionSlot(in.Conn, in.Serializer, in.MaxMessage)
+	slot := w.core.AllocateSessionSlot(in.Conn, in.Serializer, in.MaxMessage)
 	w.logins.channels.add(slot, in.Channel)
-	w.sessions.clientNetworks[slot] = clientNetworkOf(in.Channel)
-	if w.drainState.isDraining {
+	w.core.Sessions.ClientNetworks[slot] = session.ClientNetworkOf(in.Channel)
+	if w.core.Shutdown.IsDraining {
 		w.closeForShutdown(slot)
 		return
 	}
 
-	w.emitEffect(Effect{Kind: FxSetMessageLimit, Conn: in.Conn, N: int64(w.limits.HelloBytes)})
-	w.timers.removeObsolete(w.isTimerObsolete)
-	w.timers.add(timer{dueAt: w.now + int64(w.limits.HelloTimeout), kind: helloTimer, slot: slot, key: uint64(in.Conn)})
-}
-
-// isHelloTimerObsolete reports whether t is a helloTimer whose login has finished or whose
-// connection has closed.
-func (w *Worker) isHelloTimerObsolete(t timer) bool {
-	return t.kind == helloTimer &&
-		(uint64(w.sessions.receivers[t.slot].conn) != t.key || w.sessions.sessions[t.slot].state != stateOpening)
+	w.core.EmitEffect(session.Effect{
+		Kind: session.FxSetMessageLimit,
+		Conn: in.Conn,
+		N:    int64(w.core.Limits.HelloBytes),
+	})
+	w.core.Timers.RemoveObsolete(w.core.IsTimerObsolete)
+	w.core.Timers.Add(session.Timer{
+		DueAt: w.core.Now + int64(w.core.Limits.HelloTimeout),
+		Kind:  session.HelloTimer,
+		Slot:  slot,
+		Key:   uint64(in.Conn),
+	})
 }
 
 // onMessageBeforeWelcome handles a message before WELCOME. Anything but HELLO, or AUTHENTICATE
@@ -49,42 +53,44 @@ func (w *Worker) onMessageBeforeWelcome(slot uint32, m *codec.Message) {
 	x, challenged := w.logins.awaitingAuthenticate[slot]
 	switch {
 	case m.Type == wamp.Abort: // a client's ABORT gets no reply (HND-07)
-		w.setEndReason(End{Cause: EndAborted, Reason: string(m.URI)})
-		w.closeConnection(slot)
+		w.core.SetEndReason(session.End{Cause: session.EndAborted, Reason: string(m.URI)})
+		w.core.CloseConnection(slot)
 	case challenged && m.Type == wamp.Authenticate:
 		w.onAuthenticate(slot, x, m)
 	case challenged:
-		w.abortForViolation(slot, m.Type.String()+" is not a valid response to CHALLENGE; send AUTHENTICATE")
+		w.core.AbortForViolation(slot, m.Type.String()+" is not a valid response to CHALLENGE; send AUTHENTICATE")
 	case m.Type == wamp.Hello:
 		w.onHello(slot, m)
 	default:
-		w.abortForViolation(slot, m.Type.String()+" received before HELLO; a session must start with HELLO")
+		w.core.AbortForViolation(slot, m.Type.String()+" received before HELLO; a session must start with HELLO")
 	}
 }
 
 func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	var h codec.Hello
-	if err := w.currentInput.parser.ParseHelloDetails(w.sessions.receivers[slot].serializer, m.Dict, &h); err != nil {
-		w.abortForViolation(slot, err.Error())
+	if err := w.core.CurrentInput.Parser.ParseHelloDetails(w.core.Sessions.Receivers[slot].Serializer, m.Dict,
+		&h); err != nil {
+		w.core.AbortForViolation(slot, err.Error())
 		return
 	}
 
 	var realm *route.Realm
 	switch {
 	case m.URI == nil:
-		realm = w.config.Realms.Realmless()
+		realm = w.core.Config.Realms.Realmless()
 		if realm == nil {
-			w.abortForViolation(slot, "the realm of HELLO must be a string, not null; name the realm")
+			w.core.AbortForViolation(slot, "the realm of HELLO must be a string, not null; name the realm")
 			return
 		}
-	case !validURI(m.URI, wamp.Exact, false):
+	case !session.ValidURI(m.URI, wamp.Exact, false):
 		// Cut off the part of the error text that mentions patterns, because a realm name cannot be
 		// a pattern.
-		reason, _, _ := strings.Cut(invalidURIText(m.URI, wamp.Exact, false), "; only patterns")
-		w.abortSession(slot, wamp.ErrInvalidURI, "realm "+wamp.Quoted(string(m.URI))+" is not a valid URI: "+reason)
+		reason, _, _ := strings.Cut(session.InvalidURIText(m.URI, wamp.Exact, false), "; only patterns")
+		w.core.AbortSession(slot, wamp.ErrInvalidURI,
+			"realm "+wamp.Quoted(string(m.URI))+" is not a valid URI: "+reason)
 		return
 	default:
-		realm = w.config.Realms.Find(m.URI)
+		realm = w.core.Config.Realms.Find(m.URI)
 	}
 	if realm == nil {
 		w.refuseRealm(slot, string(m.URI))
@@ -92,32 +98,32 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	}
 
 	if realm.Strict {
-		if err := w.currentInput.parser.CheckStrict(wamp.Hello); err != nil {
-			w.abortForViolation(slot, err.Error())
+		if err := w.core.CurrentInput.Parser.CheckStrict(wamp.Hello); err != nil {
+			w.core.AbortForViolation(slot, err.Error())
 			return
 		}
 	}
 	if !h.HasAnyRole {
-		w.abortForViolation(slot,
+		w.core.AbortForViolation(slot,
 			"HELLO announces no role; details.roles must contain publisher, subscriber, caller or callee")
 		return
 	}
 
-	w.sessions.receivers[slot].drainWithoutGoodbye = w.config.DrainClose.appliesToClient(realm.Strict, &h)
+	w.core.Sessions.Receivers[slot].DrainWithoutGoodbye = w.core.Config.DrainClose.AppliesToClient(realm.Strict, &h)
 	isBridge := string(h.Agent) == wamp.BridgeAgent
-	w.sessions.ofBridge.set(slot, isBridge)
-	w.sessions.ofPython.set(slot, string(h.Agent) == pythonAgent)
-	w.eventRecovery.withheldAcks.setCanMove(slot, isBridge)
+	w.core.Sessions.OfBridge.Set(slot, isBridge)
+	w.core.Sessions.OfPython.Set(slot, string(h.Agent) == session.PythonAgent)
+	w.core.Sessions.Movable.Set(slot, isBridge)
 	w.authenticate(slot, realm, &h)
 }
 
 // refuseRealm aborts a login to a realm that this node does not serve.
 func (w *Worker) refuseRealm(slot uint32, name string) {
-	if w.config.Realms.Policy().ServesNext(name) {
-		w.abortSession(slot, wamp.ErrUnavailable, "realm "+wamp.Quoted(name)+" is being reloaded; try again")
+	if w.core.Config.Realms.Policy().ServesNext(name) {
+		w.core.AbortSession(slot, wamp.ErrUnavailable, "realm "+wamp.Quoted(name)+" is being reloaded; try again")
 		return
 	}
-	w.abortSession(slot, wamp.ErrNoSuchRealm,
+	w.core.AbortSession(slot, wamp.ErrNoSuchRealm,
 		"realm "+wamp.Quoted(name)+" does not exist; check the name, which is case-sensitive")
 }
 
@@ -130,35 +136,35 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 		return
 	}
 
-	if _, taken := w.sessions.byID.get(id); taken {
-		id = w.newSessionID() // another session has drawn the same id while this one was challenged
+	if _, taken := w.core.Sessions.ByID.Get(id); taken {
+		id = w.core.NewSessionID() // another session has drawn the same id while this one was challenged
 	}
 	w.logins.channels.endLogin(slot)
 
-	r := &w.sessions.receivers[slot]
+	r := &w.core.Sessions.Receivers[slot]
 	d := codec.WelcomeDetails{
 		Realm:                   realm.Name,
 		AuthID:                  p.AuthID,
 		AuthRole:                p.AuthRole,
 		AuthMethod:              p.AuthMethod,
 		AuthProvider:            p.AuthProvider,
-		Agent:                   w.config.Agent,
+		Agent:                   w.core.Config.Agent,
 		SCRAMServerSignature:    extra.Verifier,
 		SCRAMServerSignatureKey: extra.VerifierKey(),
 	}
 	if p.Origin.AuthExtra() != "" { // false for a configured user, for whom the authenticator was called too
 		d.AuthExtra = x.welcomeExtra
-		if uint64(len(codec.AppendWelcome(nil, r.serializer, id, &d))) > uint64(r.maxMessageBytes) {
-			w.abortSession(slot, wamp.ErrPayloadSizeExceeded,
+		if uint64(len(codec.AppendWelcome(nil, r.Serializer, id, &d))) > uint64(r.MaxMessageBytes) {
+			w.core.AbortSession(slot, wamp.ErrPayloadSizeExceeded,
 				"with the authenticator's extra, WELCOME exceeds the client's message limit; raise that limit")
 			return
 		}
 	}
 
-	realm, full := w.config.Realms.Enter(realm)
+	realm, full := w.core.Config.Realms.Enter(realm)
 	if full {
-		w.stats.Limited[route.LimitRealms]++
-		w.abortSession(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+
+		w.core.Stats.Limited[route.LimitRealms]++
+		w.core.AbortSession(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+
 			" cannot be created: this node has reached its realm limit (limits.realms)")
 		return
 	}
@@ -168,79 +174,79 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	}
 
 	role := realm.Role(p.AuthRole)
-	w.scratch.elementBuffer = wire.AppendSession(w.scratch.elementBuffer[:0], realm.Name, id, p)
-	element := string(w.scratch.elementBuffer)
+	w.core.Scratch.ElementBuffer = wire.AppendSession(w.core.Scratch.ElementBuffer[:0], realm.Name, id, p)
+	element := string(w.core.Scratch.ElementBuffer)
 	if reason := w.admitSession(realm, role, p, len(element)+len(x.extraDetails)); reason != "" {
 		realm.Unpin()
-		w.abortSession(slot, wamp.ErrUnavailable, reason)
+		w.core.AbortSession(slot, wamp.ErrUnavailable, reason)
 		return
 	}
 
-	s := &w.sessions.sessions[slot]
+	s := &w.core.Sessions.BySlot[slot]
 	if realm.NoPassthru {
 		roles.Forget(wamp.FeaturePayloadPassthru)
 	}
-	*s = session{
-		id:              id,
-		realm:           realm,
-		state:           stateOpen,
-		wampRoles:       roles,
-		authID:          p.AuthID,
-		authRole:        p.AuthRole,
-		role:            w.authorization.quotaOf(realm, role, isPage(w, slot)),
-		authSource:      authSourceOf(p),
-		openedAtSeconds: uint32(w.now / int64(time.Second)),
+	*s = session.Session{
+		ID:              id,
+		Realm:           realm,
+		State:           session.StateOpen,
+		WAMPRoles:       roles,
+		AuthID:          p.AuthID,
+		AuthRole:        p.AuthRole,
+		Role:            w.authorization.quotaOf(realm, role, isPage(w, slot)),
+		AuthSource:      session.AuthSourceOf(p),
+		OpenedAtSeconds: uint32(w.core.Now / int64(time.Second)),
 		// Messages may have followed the login into the inbox.
-		orderFlags: s.orderFlags,
-		pauseCount: s.pauseCount,
-		isPaused:   s.isPaused,
+		OrderFlags: s.OrderFlags,
+		PauseCount: s.PauseCount,
+		IsPaused:   s.IsPaused,
 	}
 
-	w.authorization.credentials.set(w.now, slot, p)
-	w.authorization.quarantine.addSession(slot)
-	w.sessions.byID.add(slot)
-	w.stats.Sessions++
-	w.tail.onLogin(slot, p)
-	w.stats.JoinTimes.add(w.now - x.helloAt)
-	r.authMethod = p.MethodCode()
+	w.core.Credentials.Set(w.core.Now, slot, p)
+	w.core.Quarantine.AddSession(slot)
+	w.core.Sessions.ByID.Add(slot)
+	w.core.Stats.Sessions++
+	w.core.Tail.OnLogin(slot, p)
+	w.core.Stats.JoinTimes.Add(w.core.Now - x.helloAt)
+	r.AuthMethod = p.MethodCode()
 
-	w.emitEffect(Effect{Kind: FxSetMessageLimit, Conn: r.conn, N: int64(s.role.MessageBytes)})
-	at := len(w.arena)
-	d.ExpiresInMillis = w.authorization.credentials.tokenExpiresInMillis(w.now, slot)
+	w.core.EmitEffect(session.Effect{Kind: session.FxSetMessageLimit, Conn: r.Conn, N: int64(s.Role.MessageBytes)})
+	at := len(w.core.Arena)
+	d.ExpiresInMillis = w.core.Credentials.TokenExpiresInMillis(w.core.Now, slot)
 	d.Limits = codec.WelcomeLimits{
-		MessageBytes: uint64(s.role.MessageBytes),
-		Calls:        uint64(s.role.Calls),
-		GraceMillis:  w.config.graceMillis(),
+		MessageBytes: uint64(s.Role.MessageBytes),
+		Calls:        uint64(s.Role.Calls),
+		GraceMillis:  w.core.Config.GraceMillis(),
 	}
-	d.Limits.ChangeBurst, d.Limits.ChangeIntervalMillis = s.role.changeAllowance()
+	d.Limits.ChangeBurst, d.Limits.ChangeIntervalMillis = s.Role.ChangeAllowance()
 	d.BrokerFeatures = w.logins.brokerFeatures
 	d.DealerFeatures = w.logins.dealerFeatures
 	if realm.NoPassthru {
-		d.BrokerFeatures = withoutPassthru(d.BrokerFeatures)
-		d.DealerFeatures = withoutPassthru(d.DealerFeatures)
+		d.BrokerFeatures = session.WithoutPassthru(d.BrokerFeatures)
+		d.DealerFeatures = session.WithoutPassthru(d.DealerFeatures)
 	}
-	w.arena = codec.AppendWelcome(w.arena, r.serializer, id, &d)
+	w.core.Arena = codec.AppendWelcome(w.core.Arena, r.Serializer, id, &d)
 
 	// RAW-06: omit the limits, and then the features, if WELCOME is too large for the client.
-	if uint64(len(w.arena)-at) > uint64(r.maxMessageBytes) {
+	if uint64(len(w.core.Arena)-at) > uint64(r.MaxMessageBytes) {
 		d.Limits = codec.WelcomeLimits{}
-		w.arena = codec.AppendWelcome(w.arena[:at], r.serializer, id, &d)
+		w.core.Arena = codec.AppendWelcome(w.core.Arena[:at], r.Serializer, id, &d)
 	}
-	if uint64(len(w.arena)-at) > uint64(r.maxMessageBytes) {
+	if uint64(len(w.core.Arena)-at) > uint64(r.MaxMessageBytes) {
 		d.BrokerFeatures = nil
 		d.DealerFeatures = nil
-		w.arena = codec.AppendWelcome(w.arena[:at], r.serializer, id, &d)
+		w.core.Arena = codec.AppendWelcome(w.core.Arena[:at], r.Serializer, id, &d)
 	}
 
-	w.send(slot, at, true)
+	w.core.Send(slot, at, true)
 	w.setCompression(slot, route.CompressOff)
 
 	// To save memory, make authID a substring of the session's directory element.
-	if at := strings.Index(element, s.authID); at >= 0 {
-		s.authID = element[at : at+len(s.authID)]
+	if at := strings.Index(element, s.AuthID); at >= 0 {
+		s.AuthID = element[at : at+len(s.AuthID)]
 	}
 
-	w.notifyTables(route.Op{
+	w.core.NotifyTables(route.Op{
 		Kind:    route.OpSessionOpen,
 		Realm:   realm.Name,
 		Session: id,
@@ -258,29 +264,20 @@ func (w *Worker) admitSession(
 	elementBytes int,
 ) (reason string) {
 	const remedy = "; close other sessions, try another node, or try again later"
-	login := w.loginOf(realm, p.AuthID, authSourceOf(p))
-	reached := w.config.Realms.AdmitSession(login, route.DirectoryCost(1, elementBytes))
+	login := w.core.LoginOf(realm, p.AuthID, session.AuthSourceOf(p))
+	reached := w.core.Config.Realms.AdmitSession(login, route.DirectoryCost(1, elementBytes))
 	if reached != route.NoLimit {
-		w.stats.Limited[reached]++
+		w.core.Stats.Limited[reached]++
 		return "this node is nearly full (" + reached.String() +
 			"), and the rest is reserved for users and realms with few sessions" + remedy
 	}
 
 	if !role.AddSession(realm) {
-		w.config.Realms.ReleaseSession(login)
-		w.stats.Crowded++
+		w.core.Config.Realms.ReleaseSession(login)
+		w.core.Stats.Crowded++
 		return "this node has reached its session limit for this realm or role (limits.sessions)" + remedy
 	}
 	return ""
-}
-
-// loginOf returns the realm and user that are charged for a session.
-func (w *Worker) loginOf(realm *route.Realm, authID string, source route.AuthSource) route.Login {
-	anonymous := source == route.AuthAnonymous
-	if anonymous {
-		authID = ""
-	}
-	return route.Login{Realm: realm, User: route.NewUserKey(w.config.Key, realm.Name, authID), Anonymous: anonymous}
 }
 
 // clientCloseTimeout is how long a client may take to close the connection after the router's reply
@@ -292,71 +289,29 @@ const clientCloseTimeout = time.Second
 // first, unless the node is draining. The reply waits for the near peers if it ends registrations.
 // It also takes over the waits of the session's acknowledgements, which have to precede it.
 func (w *Worker) onGoodbye(slot uint32) {
-	s := &w.sessions.sessions[slot]
-	id := s.id
-	conn := w.sessions.receivers[slot].conn
-	awaitsPeers := s.registrationCount > 0 && !s.realm.BarrierIsOff
-	if w.endNearWaitsOfAcks(slot) || awaitsPeers {
-		w.near.responses.holdFor(conn, w.near.peers.beginForAll())
+	s := &w.core.Sessions.BySlot[slot]
+	id := s.ID
+	conn := w.core.Sessions.Receivers[slot].Conn
+	awaitsPeers := s.RegistrationCount > 0 && !s.Realm.BarrierIsOff
+	if w.broker.EndNearWaitsOfAcks(slot) || awaitsPeers {
+		w.core.Near.Responses.HoldFor(conn, w.core.Near.Peers.BeginForAll())
 	}
-	if s.state != stateOpen { // a drain's GOODBYE was queued behind those acknowledgements
-		w.closeConnection(slot)
+	if s.State != session.StateOpen { // a drain's GOODBYE was queued behind those acknowledgements
+		w.core.CloseConnection(slot)
 		return
 	}
 
-	w.setEndReason(End{Cause: EndClientGoodbye, Reason: string(w.currentInput.message.URI)})
-	w.sendGoodbye(slot, wamp.CloseGoodbyeAndOut, stateClosing)
+	w.core.SetEndReason(session.End{Cause: session.EndClientGoodbye, Reason: string(w.core.CurrentInput.Message.URI)})
+	w.core.SendGoodbye(slot, wamp.CloseGoodbyeAndOut, session.StateClosing)
 	if c := w.cleanupQueue.newestOf(id); c != nil && awaitsPeers {
-		w.near.responses.holdForCleanup(conn, c)
+		w.core.Near.Responses.HoldForCleanup(conn, func() bool { return len(c.unregisterOps) == 0 })
 	}
 
-	e := Effect{Kind: FxClose, Conn: conn, N: int64(clientCloseTimeout)}
-	if w.drainState.isDraining {
+	e := session.Effect{Kind: session.FxClose, Conn: conn, N: int64(clientCloseTimeout)}
+	if w.core.Shutdown.IsDraining {
 		e.N = 0
 	}
-	w.emitEffect(e)
-}
-
-// sendGoodbye terminates the session and sends GOODBYE as its last message (CLS-03).
-func (w *Worker) sendGoodbye(slot uint32, reason string, next sessionState) {
-	w.sendGoodbyeWithText(slot, reason, "", next)
-}
-
-func (w *Worker) sendGoodbyeWithText(slot uint32, reason, message string, next sessionState) {
-	w.setEndReason(End{Cause: EndByRouter, Reason: reason, Text: message})
-	w.terminateSession(slot, next)
-	at := len(w.arena)
-	w.arena = codec.AppendGoodbye(w.arena, w.sessions.receivers[slot].serializer, reason, message)
-	w.send(slot, at, true)
-}
-
-// abortForViolation ends a session for a protocol violation. Its state is released before ABORT is
-// sent, and its later messages are ignored (PVI-17, PVI-18).
-func (w *Worker) abortForViolation(slot uint32, reason string) {
-	w.stats.Violations++
-	w.abortSession(slot, wamp.ErrProtocolViolation, reason)
-}
-
-// abortSession ends a session or a login with ABORT, and closes the connection.
-func (w *Worker) abortSession(slot uint32, reason, message string) {
-	w.setEndReason(End{Cause: EndByRouter, Reason: reason, Text: message})
-	w.terminateSession(slot, stateClosing)
-
-	r := &w.sessions.receivers[slot]
-	at := len(w.arena)
-	w.arena = codec.AppendAbort(w.arena, r.serializer, reason, message)
-	w.send(slot, at, true)
-
-	if message == "" {
-		message = reason
-	}
-	w.emitEffect(Effect{Kind: FxClose, Conn: r.conn, Text: message})
-}
-
-// closeConnection closes the connection without sending a message.
-func (w *Worker) closeConnection(slot uint32) {
-	w.terminateSession(slot, stateClosing)
-	w.emitEffect(Effect{Kind: FxClose, Conn: w.sessions.receivers[slot].conn})
+	w.core.EmitEffect(e)
 }
 
 // drainAllSessionsNow sends GOODBYE to all sessions and waits a bounded time for their replies
@@ -364,13 +319,16 @@ func (w *Worker) closeConnection(slot uint32) {
 // sessions that were closed before it.
 func (w *Worker) drainAllSessionsNow() {
 	// The node may stop before a background conversion finishes.
-	w.transcoding.heldOutput.completeAllNow = len(w.transcoding.heldOutput.conversions) > 0
+	w.core.Transcoding.HeldOutput.Hurry()
 
-	w.near.endAll()
+	w.core.Near.Stop()
+	w.inboxes.forEach(w.inboxes.advance)
+	w.core.Near.Responses.OpenGates()
+	w.broker.SendReadyAcks()
 
-	w.drainState.isDraining = true
-	for slot := range w.sessions.sessions {
-		if s := w.sessions.sessions[slot].state; s == stateOpening || s == stateOpen {
+	w.core.Shutdown.IsDraining = true
+	for slot := range w.core.Sessions.BySlot {
+		if s := w.core.Sessions.BySlot[slot].State; s == session.StateOpening || s == session.StateOpen {
 			w.closeForShutdown(uint32(slot))
 		}
 	}

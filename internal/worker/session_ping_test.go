@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -21,7 +22,7 @@ func TestPingStartsAndStopsHeartbeats(t *testing.T) {
 	joinAsAgent(b, "kleeblatt-python")
 	for message, wantN := range map[string]int64{`[34,7,2]`: 1, `[34,7,1]`: 0} {
 		effects := b.FeedMessage(1, []byte(message))
-		if effects[0].Kind != worker.FxSetHeartbeats || effects[0].N != wantN || string(effects[1].Bytes) != `[35,7]` {
+		if effects[0].Kind != session.FxSetHeartbeats || effects[0].N != wantN || string(effects[1].Bytes) != `[35,7]` {
 			t.Errorf("the ping %s gave the effects %+v, want heartbeats set to %d and the response [35,7]",
 				message, effects, wantN)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -16,7 +17,7 @@ import (
 // Held events are bounded, and an event beyond the limit is delivered immediately instead of being
 // dropped.
 func TestNewestIsBounded(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	w := c.Nodes[0].Workers[0]
 	a := c.Join("a", 0, 0, wamp.MsgPack)
 	b := c.Join("b", 0, 0, wamp.MsgPack)
@@ -62,11 +63,11 @@ func TestNewestIsBounded(t *testing.T) {
 
 func TestUnsubscribeRemovesOnlyItsOwnOverdueTopics(t *testing.T) {
 	const subscriptions, topicsEach = 10, 3
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	feed := c.Join("feed", 0, 0, wamp.JSON)
 	viewer := c.Join("viewer", 0, 0, wamp.JSON)
 	windowBytes := 0
-	c.Nodes[0].Workers[0].SetWindowBytes(func(worker.Conn) int { return windowBytes })
+	c.Nodes[0].Workers[0].SetWindowBytes(func(session.Conn) int { return windowBytes })
 
 	var ids [subscriptions]uint64
 	for i := range ids {
@@ -114,11 +115,11 @@ func TestNewestIsSentOnce(t *testing.T) {
 		b.Join(routertest.AllSerializers[i%3], `[32,1,{"x_newest":100},"a.b"]`)
 	}
 	m := routertest.EncodeFromJSON(t, wamp.MsgPack, `[16,1,{},"a.b",`+routertest.SamplePayloadJSON+`]`)
-	b.ExpectEffectKinds(b.FeedMessage(pub, m), worker.FxFanout, worker.FxFanout, worker.FxFanout, worker.FxWakeAt)
+	b.ExpectEffectKinds(b.FeedMessage(pub, m), session.FxFanout, session.FxFanout, session.FxFanout, session.FxWakeAt)
 	b.ExpectEffectKinds(b.FeedMessage(pub, m))
 	in := worker.Input{Kind: worker.InTick, Now: int64(time.Second)}
 	fx := b.Worker.Step(&in, nil)
-	b.ExpectEffectKinds(fx, worker.FxFanout, worker.FxFanout, worker.FxFanout, worker.FxWakeAt)
+	b.ExpectEffectKinds(fx, session.FxFanout, session.FxFanout, session.FxFanout, session.FxWakeAt)
 	for _, e := range fx[:3] {
 		if len(e.Conns) != 20 {
 			t.Errorf("an event goes to %d subscribers, want 20", len(e.Conns))
@@ -130,12 +131,12 @@ func TestNewestIsSentOnce(t *testing.T) {
 func TestNewestIsFreshOnASlowLineAndStarvesNoTopic(t *testing.T) {
 	t.Run("seen in the outbox", func(t *testing.T) {
 		playSlowLine(t, func(w *worker.Worker, queuedBytes func() int) {
-			w.SetBacklogBytes(func(worker.Conn) int { return queuedBytes() })
+			w.SetBacklogBytes(func(session.Conn) int { return queuedBytes() })
 		})
 	})
 	t.Run("seen in the window", func(t *testing.T) {
 		playSlowLine(t, func(w *worker.Worker, queuedBytes func() int) {
-			w.SetWindowBytes(func(worker.Conn) int { return max(20_000-queuedBytes(), 0) })
+			w.SetWindowBytes(func(session.Conn) int { return max(20_000-queuedBytes(), 0) })
 		})
 	})
 }
@@ -148,7 +149,7 @@ func playSlowLine(t *testing.T, connect func(w *worker.Worker, queuedBytes func(
 		lineBytesPerStep   = topics * eventBytes / 20
 	)
 
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	feed := c.Join("feed", 0, 0, wamp.JSON)
 	viewer := c.Join("viewer", 0, 0, wamp.JSON)
 	c.SendAndSettle(viewer, `[32,1,{"match":"prefix","x_newest":100},"a"]`)

@@ -1,32 +1,24 @@
 package worker
 
-import "kleeblatt/internal/wamp"
+import (
+	"kleeblatt/internal/session"
+	"kleeblatt/internal/wamp"
+)
 
 // onTick handles the calls and timers that are due.
 func (w *Worker) onTick() {
-	w.timers.wakeAt = 0
-	for c := w.outgoingCalls.Due(w.now); c != nil; c = w.outgoingCalls.Due(w.now) {
-		w.callTimedOut(c)
-	}
+	w.core.Timers.WakeAt = 0
+	w.dealer.ExpireCalls()
 
 	// These parts tick once, after all timers, so that any work that they defer waits for the next
 	// loop iteration.
-	var inboxesDue, storeDue, reviewDue, correctionsDue, replayDue bool
-	for t, ok := w.timers.popDue(w.now); ok; t, ok = w.timers.popDue(w.now) {
-		switch t.kind {
-		case inboxTimer:
+	var inboxesDue, reviewDue bool
+	for t, ok := w.core.Timers.PopDue(w.core.Now); ok; t, ok = w.core.Timers.PopDue(w.core.Now) {
+		switch t.Kind {
+		case session.InboxTimer:
 			inboxesDue = true
-		case storeTimer:
-			storeDue = true
-		case reloadRecheckTimer:
+		case session.ReloadRecheckTimer:
 			reviewDue = true
-		case retainedReplayTimer:
-			replayDue = true
-		case retainedValuesTimer:
-			correctionsDue = true
-		case topicCheckTimer:
-			w.retainedValues.corrections.onCheckTimer(t.key)
-			correctionsDue = true
 		default:
 			w.onTimer(t)
 		}
@@ -35,88 +27,71 @@ func (w *Worker) onTick() {
 	if inboxesDue {
 		w.inboxes.tick()
 	}
-	if len(w.newestSubscriptions.dueTopics) > 0 {
-		w.newestSubscriptions.sendDueEvents()
-	}
-	if storeDue {
-		w.tickStore()
-	}
+	w.broker.SendDueEvents()
 	if reviewDue {
 		w.continueReloadRecheck()
 	}
-	if correctionsDue {
-		w.retainedValues.corrections.tick(w.now)
-	}
-	if replayDue {
-		w.retainedReplays.tick(w.now)
-	}
+	w.broker.SendDueRetained()
 }
 
-func (w *Worker) onTimer(t timer) {
-	switch t.kind {
-	case waitingReadTimer:
-		w.eventRecovery.readScheduler.onTimer()
-	case newestIntervalTimer:
-		w.newestSubscriptions.onTimer(w.now, t.key)
-	case linkPauseTimer:
-		w.onLinkPauseTimer(uint8(t.key))
-	case withheldAckTimer:
-		w.eventRecovery.withheldAcks.onTimer(w.now)
-	case lossCloseTimer:
-		w.eventRecovery.lossCloses.closeDueSessions(w)
-	case drainTimer:
-		w.drainState.advance(w.now)
-	case tableChargeExpiryTimer:
-		w.resourceUsage.tableMemory.releaseExpiredCharge(t)
-	case resultBackpressureTimer:
-		w.pauses.resultBackpressure.onTimer(w)
-	case cleanupTimer:
+func (w *Worker) onTimer(t session.Timer) {
+	switch t.Kind {
+	case session.StoreTimer, session.RetainedReplayTimer, session.RetainedValuesTimer, session.TopicCheckTimer,
+		session.WaitingReadTimer, session.NewestIntervalTimer, session.WithheldAckTimer, session.LossCloseTimer:
+		w.broker.OnTimer(t)
+	case session.LinkPauseTimer:
+		w.core.OnLinkPauseTimer(uint8(t.Key))
+	case session.DrainTimer:
+		w.drainState.advance(w.core.Now)
+	case session.TableChargeExpiryTimer:
+		w.core.ResourceUsage.TableMemory.ReleaseExpiredCharge(t)
+	case session.ResultBackpressureTimer:
+		w.dealer.CheckPausedCalls()
+	case session.CleanupTimer:
 		w.continueCleanup()
-	case recheckStepTimer:
+	case session.RecheckStepTimer:
 		w.authorization.rechecks.onStepTimer()
-	case recheckDeadlineTimer:
+	case session.RecheckDeadlineTimer:
 		w.authorization.rechecks.onDeadlineTimer()
 	default:
 		// The slot may have been reused.
-		if int(t.slot) < len(w.sessions.sessions) && uint64(w.sessions.receivers[t.slot].conn) == t.key {
+		if int(t.Slot) < len(w.core.Sessions.BySlot) && uint64(w.core.Sessions.Receivers[t.Slot].Conn) == t.Key {
 			w.onSessionTimer(t)
 		}
 	}
 }
 
-func (w *Worker) onSessionTimer(t timer) {
-	switch t.kind {
-	case helloTimer:
-		if w.sessions.sessions[t.slot].state == stateOpening {
-			w.abortSession(t.slot, wamp.ErrTimeout, "timed out waiting for HELLO or AUTHENTICATE")
+func (w *Worker) onSessionTimer(t session.Timer) {
+	switch t.Kind {
+	case session.HelloTimer:
+		if w.core.Sessions.BySlot[t.Slot].State == session.StateOpening {
+			w.core.AbortSession(t.Slot, wamp.ErrTimeout, "timed out waiting for HELLO or AUTHENTICATE")
 		}
-	case issuerKeyPollTimer:
+	case session.IssuerKeyPollTimer:
 		w.onIssuerKeyTimer(t)
-	case goodbyeTimer:
-		if w.sessions.sessions[t.slot].state == stateAwaitingGoodbye {
-			w.closeConnection(t.slot)
+	case session.GoodbyeTimer:
+		if w.core.Sessions.BySlot[t.Slot].State == session.StateAwaitingGoodbye {
+			w.core.CloseConnection(t.Slot)
 		}
-	case tokenExpiryTimer:
+	case session.TokenExpiryTimer:
 		w.onTokenExpiry(t)
-	case authorizerStallTimer:
-		w.inboxes.onStallTimer(t.slot)
-	case subscriptionWaitTimer:
-		w.inboxes.onSubscriptionWaitTimer(t.slot)
-	case pongTimer:
-		w.inboxes.onPongTimer(t.slot)
-	case recheckRetryTimer:
+	case session.AuthorizerStallTimer:
+		w.inboxes.onStallTimer(t.Slot)
+	case session.SubscriptionWaitTimer:
+		w.inboxes.onSubscriptionWaitTimer(t.Slot)
+	case session.PongTimer:
+		w.inboxes.onPongTimer(t.Slot)
+	case session.RecheckRetryTimer:
 		w.authorization.rechecks.onRetryTimer(t)
-	case congestionPauseTimer:
-		w.onPauseTimer(t.slot)
-	case signOfLifeTimer:
-		w.pauses.pausedSessions.onSignOfLifeTimer(t.slot)
-	case newestCatchUpTimer:
-		w.newestSubscriptions.onCatchUpTimer(w.now, t)
-	case rateLimitTimer:
-		w.onRateTimer(t.slot)
-	case remotePauseTimer:
-		w.onRemotePauseTimer(t.slot)
-	case heldEventsOverflowTimer, positionTooLargeTimer:
-		w.onResumeLimitTimer(t)
+	case session.CongestionPauseTimer:
+		w.core.OnPauseTimer(t.Slot)
+	case session.SignOfLifeTimer:
+		w.core.Pauses.PausedSessions.OnSignOfLifeTimer(t.Slot)
+	case session.RateLimitTimer:
+		w.core.OnRateTimer(t.Slot)
+	case session.RemotePauseTimer:
+		w.core.OnRemotePauseTimer(t.Slot)
+	case session.NewestCatchUpTimer, session.HeldEventsOverflowTimer, session.PositionTooLargeTimer:
+		w.broker.OnTimer(t)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -79,7 +80,7 @@ func large(head string) string { return head + `,["` + padding + `"]]` }
 func eachPlacement(t *testing.T, test func(t *testing.T, c *routertest.Cluster, place [2]int, release func())) {
 	for name, place := range placements {
 		t.Run(name, func(t *testing.T) {
-			c := routertest.New(t, 2, 2, 0, worker.Limits{InlineConversionBytes: inlineBytes})
+			c := routertest.New(t, 2, 2, 0, session.Limits{InlineConversionBytes: inlineBytes})
 			c.HoldConversions = true
 			test(t, c, place, func() {
 				c.Settle()
@@ -251,11 +252,11 @@ func TestHeldOutputIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	testHeldOutputLimit(t, worker.Limits{}, worker.MaxHeldOutputBytes)
-	testHeldOutputLimit(t, worker.Limits{HeldBytes: 4 << 20}, 4<<20)
+	testHeldOutputLimit(t, session.Limits{}, worker.MaxHeldOutputBytes)
+	testHeldOutputLimit(t, session.Limits{HeldBytes: 4 << 20}, 4<<20)
 }
 
-func testHeldOutputLimit(t *testing.T, limits worker.Limits, limit int) {
+func testHeldOutputLimit(t *testing.T, limits session.Limits, limit int) {
 	c := routertest.New(t, 1, 1, 0, limits)
 	c.HoldConversions = true
 	publisher := newPeer(c, [2]int{}, wamp.MsgPack, 0)
@@ -298,7 +299,7 @@ func TestDrainWaitsForConversions(t *testing.T) {
 // finish.
 func TestConversionsKeepTheOrder(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
-		c := routertest.New(t, 2, 2, seed, worker.Limits{InlineConversionBytes: inlineBytes})
+		c := routertest.New(t, 2, 2, seed, session.Limits{InlineConversionBytes: inlineBytes})
 		random := rand.New(rand.NewPCG(seed, 0))
 		peers := make([]*peer, 9)
 		for i := range peers {

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 )
 
 // Numeric keyword keys do not end the sender's session. Receivers get string keys, because client
@@ -17,7 +17,7 @@ func TestNumericKeywordKeysAreDeliveredAsStrings(t *testing.T) {
 		wamp.MsgPack: {"\x81\x01\xa1a", "\x82\x01\x07\xa11\x08"},
 		wamp.CBOR:    {"\xa1\x01\x61a", "\xa2\x01\x07\x611\x08"},
 	} {
-		c := routertest.New(t, 2, 1, 0, worker.Limits{})
+		c := routertest.New(t, 2, 1, 0, session.Limits{})
 		all := map[*listener]string{}
 		for node := range 2 {
 			for to, want := range map[wamp.Serializer]string{

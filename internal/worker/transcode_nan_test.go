@@ -3,15 +3,15 @@ package worker_test
 import (
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 )
 
 // NaN in JSON, as Python writes it, does not end the session, and every receiver gets null.
 func TestJSONNaNIsDeliveredAsNull(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	all := map[*listener]string{}
 	for node := range 2 {
 		for to, want := range map[wamp.Serializer]string{

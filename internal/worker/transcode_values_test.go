@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -143,7 +144,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 	for _, shape := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
 		t.Run(fmt.Sprintf("%d nodes of %d workers", shape[0], shape[1]), func(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
-				c := routertest.New(t, shape[0], shape[1], 0, worker.Limits{})
+				c := routertest.New(t, shape[0], shape[1], 0, session.Limits{})
 				var all []*listener
 				for node := range shape[0] {
 					for worker := range shape[1] {
@@ -241,7 +242,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 
 // A payload above the depth limit fails its request with a reason, and the session continues.
 func TestTooDeepPayloadFailsOnlyItsRequest(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	c := routertest.New(t, 1, 1, 0, session.Limits{})
 	for _, s := range routertest.AllSerializers {
 		nest := map[wamp.Serializer][2]string{
 			wamp.JSON:    {"[", "]"},
@@ -309,7 +310,7 @@ func TestUnrepresentableEventsAreLoggedOnce(t *testing.T) {
 			Bytes: []byte("\x95\x10\x01\x80\xaacom.orders\x92\x00\x81\xa1k\x82\x01\xa1a\xa11\xa1b"),
 		}
 		for _, e := range b.Worker.Step(&in, nil) {
-			if e.Kind == worker.FxLog {
+			if e.Kind == session.FxLog {
 				text += e.Text
 			}
 		}

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // URIs are stored in the tables of every node, so their length is limited in every kind of request.
 func TestLongURIsAreRefused(t *testing.T) {
-	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	c := routertest.New(t, 2, 1, 0, session.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	for length, ok := range map[int]bool{1024: true, 1025: false} {
 		for _, message := range []string{

@@ -9,10 +9,10 @@ import (
 
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -29,7 +29,7 @@ func newDropInWorld(t *testing.T) *simtest.TenantWorld {
 	}
 	w.Configure = func(c *simnode.Config) {
 		c.ExtraRealms = []route.RealmConfig{{Name: likeCrossbar, LikeCrossbar: true}}
-		c.Worker = func(c *worker.WorkerConfig) { c.NumbersInvocationsFromOne = false } // as in production
+		c.Worker = func(c *session.Config) { c.NumbersInvocationsFromOne = false } // as in production
 	}
 
 	w.StartCluster(2, "a", "b")

@@ -9,11 +9,11 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -135,7 +135,7 @@ func TestOneIterationHandlesLittleOfManyInboxes(t *testing.T) {
 func TestQueuedPublicationsWaitForConversions(t *testing.T) {
 	t.Parallel()
 	w := newNearWorld(t, shortLatency, func(c *simnode.Config) {
-		c.Worker = func(c *worker.WorkerConfig) {
+		c.Worker = func(c *session.Config) {
 			c.Limits.InlineConversionBytes = 1000
 			c.OutboxBytes = 64 << 10
 		}
@@ -166,7 +166,7 @@ func TestOwnReplayDoesNotEndTheWaitOfSubscribed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newNearWorld(t, shortLatency, func(c *simnode.Config) {
-				c.Worker = func(c *worker.WorkerConfig) { c.OutboxBytes = test.outboxBytes }
+				c.Worker = func(c *session.Config) { c.OutboxBytes = test.outboxBytes }
 			})
 			writer := w.Join(0, "realm1")
 			for i := range test.panels {

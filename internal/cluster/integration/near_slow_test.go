@@ -7,15 +7,15 @@ import (
 
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
-const promptResponseTime = time.Duration(worker.PromptResponseTime)
+const promptResponseTime = time.Duration(session.PromptResponseTime)
 
 // reportOf returns what the first node reports about a peer.
 func (w nearWorld) reportOf(peer string) cluster.PeerReport {

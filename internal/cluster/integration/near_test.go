@@ -12,18 +12,18 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
 const (
 	shortLatency   = 5 * time.Millisecond
 	shortRoundTrip = 2 * shortLatency
-	nearWaitLimit  = time.Duration(worker.NearWaitLimit)
+	nearWaitLimit  = time.Duration(session.NearWaitLimit)
 )
 
 // nearWorld has the nodes a, b and c, and realm1 beside realms whose names describe them.

@@ -8,10 +8,10 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -175,7 +175,7 @@ func TestEndedSessionsAreReleasedAfterTheGrace(t *testing.T) {
 	w.login(0, "tenant.acme", "ann").Fill("limits.tables_total", `[64,1,{},"`+longURI+`.%d"]`)
 	login := func(int) *simtest.Tenant { return w.login(0, "tenant.acme", "eve") }
 	fillByReconnecting(t, lastingRequests["memberships"], login)
-	w.Advance(worker.DefaultResumeGrace + 5*time.Second)
+	w.Advance(session.DefaultResumeGrace + 5*time.Second)
 	checkOrdinaryUse(login(0), "com.eve")
 }
 

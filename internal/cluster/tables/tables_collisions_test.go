@@ -5,16 +5,16 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // Calls reach their callee even if a collision gives the registration different ids on different
 // nodes.
 func TestCallsWhereIDsCollide(t *testing.T) {
 	for _, match := range []wamp.Match{wamp.Exact, wamp.Prefix, wamp.Wildcard} {
-		c := routertest.New(t, 2, 1, 0, worker.Limits{})
+		c := routertest.New(t, 2, 1, 0, session.Limits{})
 		a := c.Join("a", 0, 0, wamp.JSON)
 		b := c.Join("b", 1, 0, wamp.JSON)
 		index := c.Nodes[0].Tables

@@ -21,7 +21,7 @@
 //
 // The holder has two in-process sessions (session.go), so that backpressure on events
 // (publisher.go) delays no recheck (rechecker.go). They are subject to their role's rules and
-// limits. The router has three options only for them, which internal/worker/publish_relay.go
+// limits. The router has three options only for them, which broker/publish_relay.go
 // implements.
 //
 // The relay does not use NOTIFY, which would serialize the application's commits. It does not parse

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/procedures"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -93,7 +94,7 @@ func (s *Service) serveCalleeStates(_ string, q calleeStateQuery, respond func(c
 	sessionsByWorker := make([][]uint64, len(s.executors))
 	for i := range r.Callees {
 		if c := &r.Callees[i]; c.Node == 0 && mayHaveState(c) {
-			owner := worker.IndexOfSessionOwner(c.Session, len(s.executors))
+			owner := session.IndexOfSessionOwner(c.Session, len(s.executors))
 			sessionsByWorker[owner] = append(sessionsByWorker[owner], c.Session)
 		}
 	}

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"slices"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -16,7 +18,7 @@ import (
 
 // lastProcedureDenial returns the session's last recently denied call or registration of the URI
 // that is being diagnosed (wi.Topic), or nil.
-func (wi *workerInspection) lastProcedureDenial(r *worker.SessionReport) *worker.Denial {
+func (wi *workerInspection) lastProcedureDenial(r *worker.SessionReport) *session.Denial {
 	for i := range r.Denials {
 		d := &r.Denials[i]
 		isForProcedure := (d.Action == auth.Call || d.Action == auth.Register) && d.Match == wamp.Exact
@@ -34,7 +36,7 @@ func (wi *workerInspection) isURIUsedAsProcedure(
 	d *worker.TopicDeliveryState,
 	c *worker.CallRoute,
 ) bool {
-	isSubscriptionDenial := func(d worker.Denial) bool { return wi.isTopicSubscriptionDenial(&d) }
+	isSubscriptionDenial := func(d session.Denial) bool { return wi.isTopicSubscriptionDenial(&d) }
 	switch {
 	case d.HasExactSubscribers, slices.ContainsFunc(r.Denials, isSubscriptionDenial):
 		return false
@@ -48,7 +50,7 @@ func (wi *workerInspection) isURIUsedAsProcedure(
 	// The remaining evidence is a prefix or wildcard registration, which may match a topic by
 	// accident. It counts only if the URI has no subscribers, and no subscription of this session
 	// nearly matches the URI.
-	isNearMiss := func(h worker.SubscriptionOrRegistration) bool { return nearMissHint(h, wi.Topic) != "" }
+	isNearMiss := func(h session.SubscriptionOrRegistration) bool { return nearMissHint(h, wi.Topic) != "" }
 	return c.Callees > 0 && !d.HasSubscribers && !slices.ContainsFunc(r.Subscriptions, isNearMiss)
 }
 
@@ -56,9 +58,9 @@ func (wi *workerInspection) isURIUsedAsProcedure(
 // (wi.Topic).
 func (wi *workerInspection) diagnoseCall(r *worker.SessionReport, c *worker.CallRoute) diagnosis {
 	const changeRole = " Change the role's rules or the user's role or claims, and run kleeblatt reload --all."
-	ownRegistrationIndex := slices.IndexFunc(r.Registrations, func(h worker.SubscriptionOrRegistration) bool {
+	ownRegistrationIndex := slices.IndexFunc(r.Registrations, func(h session.SubscriptionOrRegistration) bool {
 		return (h.Match == wamp.Exact || !wamp.IsReservedURI(wamp.UnsafeBytes(wi.Topic))) &&
-			worker.PatternMatchesTopic(h.Match, h.URI, wi.Topic)
+			broker.PatternMatchesTopic(h.Match, h.URI, wi.Topic)
 	})
 	denial := wi.lastProcedureDenial(r)
 	backend := describeBackend(wi.realms, r.Realm, wi.Topic)

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -24,29 +26,29 @@ const (
 
 // diagnosisByMissCause has the diagnosis for each cause of a missed event. Each text is a format
 // string that takes the time since the miss.
-var diagnosisByMissCause = map[worker.MissCause]diagnosis{
-	worker.MissOutboxFull: {admin.VerdictSlow,
+var diagnosisByMissCause = map[session.MissCause]diagnosis{
+	session.MissOutboxFull: {admin.VerdictSlow,
 		"It is subscribed, but %s the node dropped an event because the client's send queue was full. " +
 			"The topics of dropped events are not recorded. " +
 			"Make the client read faster, subscribe with x_newest, or raise limits.outbox."},
-	worker.MissExcludedByFilter: {admin.VerdictFiltered,
+	session.MissExcludedByFilter: {admin.VerdictFiltered,
 		"It is subscribed, but %s a publisher's exclude or eligible list left it out of an event of this topic. " +
 			"Check the options exclude, eligible and their _authid and _authrole forms in the publisher."},
-	worker.MissTooLarge: {admin.VerdictFiltered,
+	session.MissTooLarge: {admin.VerdictFiltered,
 		"It is subscribed, but %s an event of this topic was larger than the client's maximum message size. " +
 			"Raise that limit in the client, or publish smaller events."},
-	worker.MissQuarantined: {
+	session.MissQuarantined: {
 		admin.VerdictFiltered,
 		"It is subscribed, but %s an event of this topic was withheld, because the node has returned after an absence " +
 			"and has to authorize its sessions again. If this continues, check the role's authorizer.",
 	},
-	worker.MissUnrepresentable: {admin.VerdictFiltered,
+	session.MissUnrepresentable: {admin.VerdictFiltered,
 		"It is subscribed, but %s an event of this topic could not be converted to the client's serializer. " +
 			"The node's log names the value. Change the payload, or use the publisher's serializer."},
-	worker.MissReplacedByNewer: {admin.VerdictFiltered,
+	session.MissReplacedByNewer: {admin.VerdictFiltered,
 		"It is subscribed with x_newest, and %s a newer event of this topic replaced one that was waiting. " +
 			"Subscribe without x_newest to receive every event."},
-	worker.MissOwnPublication: {admin.VerdictFiltered,
+	session.MissOwnPublication: {admin.VerdictFiltered,
 		"It is subscribed, but %s it published to this topic itself and was not sent that event. " +
 			"Publish with exclude_me: false to receive it."},
 }
@@ -96,7 +98,7 @@ func (wi *workerInspection) addOpenSessionDiagnosis(id uint64) {
 }
 
 func (wi *workerInspection) diagnoseMissedEvents(d *worker.TopicDeliveryState) (all []diagnosis) {
-	slices.SortFunc(d.Misses, func(a, b worker.MissedEvent) int { return cmp.Compare(a.Cause, b.Cause) })
+	slices.SortFunc(d.Misses, func(a, b session.MissedEvent) int { return cmp.Compare(a.Cause, b.Cause) })
 	for _, m := range d.Misses {
 		if f := diagnosisByMissCause[m.Cause]; wi.isRecent(m.At) {
 			all = append(all, diagnosis{f.Verdict, fmt.Sprintf(f.Text, wi.formatTimeAgo(m.At))})
@@ -117,11 +119,11 @@ func (wi *workerInspection) diagnoseMissedEvents(d *worker.TopicDeliveryState) (
 	return all
 }
 
-func (wi *workerInspection) isTopicSubscriptionDenial(d *worker.Denial) bool {
-	return d.Action == auth.Subscribe && worker.PatternMatchesTopic(d.Match, d.URI, wi.Topic)
+func (wi *workerInspection) isTopicSubscriptionDenial(d *session.Denial) bool {
+	return d.Action == auth.Subscribe && broker.PatternMatchesTopic(d.Match, d.URI, wi.Topic)
 }
 
-func (wi *workerInspection) describeSubscriptionDenial(d *worker.Denial) string {
+func (wi *workerInspection) describeSubscriptionDenial(d *session.Denial) string {
 	return fmt.Sprintf("Its subscription to %s (match: %s) was denied %s: %s.",
 		wamp.Quoted(d.URI), d.Match, wi.formatTimeAgo(d.At), d.Rule)
 }
@@ -142,8 +144,8 @@ func (wi *workerInspection) diagnoseNotSubscribed(r *worker.SessionReport, d *wo
 		}
 	}
 
-	registrationIndex := slices.IndexFunc(r.Registrations, func(h worker.SubscriptionOrRegistration) bool {
-		return worker.PatternMatchesTopic(h.Match, h.URI, wi.Topic)
+	registrationIndex := slices.IndexFunc(r.Registrations, func(h session.SubscriptionOrRegistration) bool {
+		return broker.PatternMatchesTopic(h.Match, h.URI, wi.Topic)
 	})
 	// A pattern registration may match a topic by accident.
 	if registrationIndex >= 0 && r.Registrations[registrationIndex].Match == wamp.Exact {
@@ -177,7 +179,7 @@ func (wi *workerInspection) diagnoseNotSubscribed(r *worker.SessionReport, d *wo
 	return diagnosis{admin.VerdictNotSubscribed, text + " The client must subscribe, and again after each reconnect."}
 }
 
-func calleeDiagnosis(h worker.SubscriptionOrRegistration) diagnosis {
+func calleeDiagnosis(h session.SubscriptionOrRegistration) diagnosis {
 	text := fmt.Sprintf("It is a callee of this procedure: it has registered %s (match: %s). ",
 		wamp.Quoted(h.URI), h.Match)
 	if h.Skipped {
@@ -195,7 +197,7 @@ func calleeDiagnosis(h worker.SubscriptionOrRegistration) diagnosis {
 // nearMissHint checks whether a subscription that does not match the topic was probably meant to
 // match it, for example because of a typo. If so, it returns a hint for the operator, and otherwise
 // "".
-func nearMissHint(h worker.SubscriptionOrRegistration, topic string) string {
+func nearMissHint(h session.SubscriptionOrRegistration, topic string) string {
 	prefixBeforeGlob, _, hasGlob := strings.Cut(strings.NewReplacer(">", "*", "+", "*").Replace(h.URI), "*")
 	switch {
 	case h.Presence && h.URI == topic:
@@ -208,7 +210,7 @@ func nearMissHint(h worker.SubscriptionOrRegistration, topic string) string {
 		return ", but WAMP has no wildcard characters. Use match: prefix, or match: wildcard with an empty component."
 	case h.Match == wamp.Exact && strings.HasPrefix(topic, h.URI+"."):
 		return " with match: exact. Use match: prefix to receive the topics below it."
-	case h.Match == wamp.Wildcard && worker.PatternMatchesTopic(wamp.Prefix, strings.TrimRight(h.URI, "."), topic):
+	case h.Match == wamp.Wildcard && broker.PatternMatchesTopic(wamp.Prefix, strings.TrimRight(h.URI, "."), topic):
 		return " with match: wildcard, which needs the same number of components. Use match: prefix."
 	case areURIsSimilar(h.URI, topic):
 		return ", which is spelled similarly. Check the subscriber and the publisher for a typo."
@@ -232,10 +234,10 @@ func areURIsSimilar(a, b string) bool {
 // addEndedSessionDiagnoses diagnoses up to two ended sessions of the queried user or session ID:
 // the last one that was closed as a slow consumer, and the last one that ended for another reason.
 func (wi *workerInspection) addEndedSessionDiagnoses() {
-	var slow, other *worker.EndedSession
+	var slow, other *session.EndedSession
 	for e := range wi.executor.Worker().RecentEnds {
 		latestOfKind := &other
-		if e.Cause == worker.EndSlowConsumer {
+		if e.Cause == session.EndSlowConsumer {
 			latestOfKind = &slow
 		}
 
@@ -246,7 +248,7 @@ func (wi *workerInspection) addEndedSessionDiagnoses() {
 		}
 	}
 
-	for _, e := range []*worker.EndedSession{slow, other} {
+	for _, e := range []*session.EndedSession{slow, other} {
 		if e == nil {
 			continue
 		}
@@ -270,7 +272,7 @@ func (wi *workerInspection) addEndedSessionDiagnoses() {
 	}
 }
 
-func (wi *workerInspection) diagnoseEndedSession(e *worker.EndedSession) diagnosis {
+func (wi *workerInspection) diagnoseEndedSession(e *session.EndedSession) diagnosis {
 	reason := cmp.Or(e.Text, e.Reason)
 	switch {
 	case e.Session == 0:
@@ -279,18 +281,18 @@ func (wi *workerInspection) diagnoseEndedSession(e *worker.EndedSession) diagnos
 			fmt.Sprintf("A login under this name failed %s: %s. Check the client's realm and credentials.",
 				wi.formatTimeAgo(e.At), reason),
 		}
-	case e.Cause == worker.EndSlowConsumer:
+	case e.Cause == session.EndSlowConsumer:
 		return diagnosis{admin.VerdictSlow, "The node closed the session " + wi.formatTimeAgo(e.At) +
 			" because the client read too slowly and its send queue was full. " +
 			"The events in that queue were discarded. " +
 			"Make the client read faster, subscribe with x_newest or x_keep, or raise limits.outbox."}
-	case e.Cause == worker.EndClientGoodbye, e.Cause == worker.EndAborted:
+	case e.Cause == session.EndClientGoodbye, e.Cause == session.EndAborted:
 		reason = "the client left"
-	case e.Cause == worker.EndKilled:
+	case e.Cause == session.EndKilled:
 		reason = "it was ended by " + cmp.Or(e.By, "another session")
-	case e.Cause == worker.EndConnectionLost && e.TimedOut:
+	case e.Cause == session.EndConnectionLost && e.TimedOut:
 		reason = "the client stopped responding"
-	case e.Cause == worker.EndConnectionLost:
+	case e.Cause == session.EndConnectionLost:
 		reason = "its connection closed"
 	}
 

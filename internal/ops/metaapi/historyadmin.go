@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/cluster/pertopic"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/route"
@@ -11,7 +12,6 @@ import (
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/worker"
 )
 
 // HistoryAdmin implements admin.Histories. It transcodes the events to JSON outside the cluster
@@ -43,7 +43,7 @@ func (a HistoryAdmin) findHistories(realm, topic string) (h topicHistories, err 
 	for _, c := range h.realm.Histories() {
 		if c.Topic == topic {
 			h.patternHistories = slices.Insert(h.patternHistories, 0, c)
-		} else if topicErr == nil && worker.PatternMatchesTopic(c.Match, c.Topic, topic) {
+		} else if topicErr == nil && broker.PatternMatchesTopic(c.Match, c.Topic, topic) {
 			h.patternHistories = append(h.patternHistories, c)
 		}
 	}

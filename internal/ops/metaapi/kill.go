@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -93,7 +94,7 @@ func (s *Service) endLocalSessions(q *route.Query, done func(tables.PartialRespo
 
 	byWorker := make([][]uint64, len(s.executors))
 	for _, id := range ids {
-		i := worker.IndexOfSessionOwner(id, len(byWorker))
+		i := session.IndexOfSessionOwner(id, len(byWorker))
 		byWorker[i] = append(byWorker[i], id)
 	}
 

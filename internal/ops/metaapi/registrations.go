@@ -4,8 +4,8 @@ import (
 	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // removeCallee implements wamp.registration.remove_callee. The callee's session may be on any node,
@@ -57,7 +57,7 @@ func (s *Service) removeLocalCallee(q *route.Query, done func(tables.PartialResp
 			Session: q.Session,
 			Reason:  q.Reason,
 		}
-		s.cluster.Propose(uint8(worker.IndexOfSessionOwner(q.Session, len(s.executors))), op, 0)
+		s.cluster.Propose(uint8(session.IndexOfSessionOwner(q.Session, len(s.executors))), op, 0)
 	}
 	done(tables.PartialResponse{Found: found})
 }

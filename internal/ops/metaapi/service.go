@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/worker"
@@ -56,7 +57,7 @@ type Executor interface {
 	Step(in worker.Input)
 	Now() int64
 	// QueuedBytes returns the number of bytes that are waiting to be written to a connection.
-	QueuedBytes(worker.Conn) int
+	QueuedBytes(session.Conn) int
 	// DescribeSession converts a session to the form that the admin API returns.
 	DescribeSession(s *worker.OpenSession) admin.Session
 	// DescribeToken describes a session's authentication token for the admin API. The expires
@@ -207,6 +208,6 @@ func (s *Service) forgetNode(q *route.Query, respond func(route.Response)) {
 
 func (s *Service) anyPeerMissing() bool { return len(s.cluster.MissingNodes()) > 0 }
 
-func (s *Service) executorOf(session uint64) Executor {
-	return s.executors[worker.IndexOfSessionOwner(session, len(s.executors))]
+func (s *Service) executorOf(sessionID uint64) Executor {
+	return s.executors[session.IndexOfSessionOwner(sessionID, len(s.executors))]
 }

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 )
 
@@ -59,7 +60,7 @@ func buildSessionDetail(e Executor, r *worker.SessionReport) *admin.SessionDetai
 		d.Token = e.DescribeToken(r.TokenIssuer, r.TokenExpires)
 	}
 
-	byURI := func(a, b worker.SubscriptionOrRegistration) int {
+	byURI := func(a, b session.SubscriptionOrRegistration) int {
 		return cmp.Or(cmp.Compare(a.URI, b.URI), cmp.Compare(a.Match, b.Match))
 	}
 	slices.SortFunc(r.Subscriptions, byURI)

@@ -3,13 +3,13 @@ package metaapi
 import (
 	"fmt"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/pertopic"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // DescribeTopic implements admin.Cluster.
@@ -66,7 +66,7 @@ func (s *Service) DescribeTopic(q admin.TopicQuery, done func(*admin.TopicDetail
 	}
 
 	for _, h := range r.Histories() {
-		if !worker.PatternMatchesTopic(h.Match, h.Topic, q.Topic) || !isHistoryRecording(r, &h) {
+		if !broker.PatternMatchesTopic(h.Match, h.Topic, q.Topic) || !isHistoryRecording(r, &h) {
 			continue
 		}
 

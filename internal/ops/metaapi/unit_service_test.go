@@ -15,6 +15,7 @@ import (
 	"kleeblatt/internal/ops/metaapi"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -68,7 +69,7 @@ func newFakeCluster(t *testing.T, name string, sessions ...uint64) *fakeCluster 
 		c.directory.Propose(&route.Op{Kind: route.OpSessionOpen, Realm: "r", Session: id, Element: stubSession(id)},
 			nil)
 	}
-	c.executor.worker = worker.NewWorker(worker.WorkerConfig{
+	c.executor.worker = worker.NewWorker(session.Config{
 		Count:  1,
 		Node:   name,
 		Realms: realms,

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/logsample"
 	"kleeblatt/internal/ops/alarm"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/session/hook"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -39,7 +40,7 @@ type ClientLog struct {
 
 // LogSessionEnd logs why a session has ended or a login has failed. The now parameter is the
 // current time on the clock of the client's event loop.
-func (l ClientLog) LogSessionEnd(e *worker.End, c *Client, now int64) {
+func (l ClientLog) LogSessionEnd(e *session.End, c *Client, now int64) {
 	describe := describeSessionEnd
 	if e.Session == 0 {
 		if c.suppressLoginFailures && !e.Untold {
@@ -89,7 +90,7 @@ var denialMessageByAction = [auth.NumActions]string{
 }
 
 // LogDenial logs a request that a session is not authorized to make.
-func (l ClientLog) LogDenial(d worker.Denial, c *Client) {
+func (l ClientLog) LogDenial(d session.Denial, c *Client) {
 	message := denialMessageByAction[d.Action]
 	if !l.Log.Enabled(context.Background(), slog.LevelDebug) &&
 		!l.Sampler.Allow(slog.LevelWarn, message, c.addressKey(), d.AuthID) {
@@ -186,9 +187,9 @@ func (l ClientLog) LogHookVerdict(j *worker.HookReport, c *Client) {
 // describeLoginFailure returns the log level, message and reason for a failed login. Details go
 // into the reason and not into the message, because the log sampler limits the number of lines for
 // each distinct message.
-func describeLoginFailure(e *worker.End) (level slog.Level, message, reason string) {
+func describeLoginFailure(e *session.End) (level slog.Level, message, reason string) {
 	switch {
-	case e.Cause == worker.EndAborted:
+	case e.Cause == session.EndAborted:
 		return slog.LevelWarn, "login failed: the client aborted", ""
 	case e.Reason == wamp.CloseSystemShutdown:
 		return slog.LevelDebug, "login failed: this node is shutting down", ""
@@ -203,20 +204,20 @@ func uriToWords(uri string) string {
 }
 
 // describeSessionEnd returns the log level, message and reason for a session that has ended.
-func describeSessionEnd(e *worker.End) (level slog.Level, message, reason string) {
+func describeSessionEnd(e *session.End) (level slog.Level, message, reason string) {
 	switch e.Cause {
-	case worker.EndClientGoodbye:
+	case session.EndClientGoodbye:
 		return slog.LevelDebug, "session ended: the client sent GOODBYE", ""
-	case worker.EndConnectionLost:
+	case session.EndConnectionLost:
 		return describeConnectionEnd(e.Lost)
-	case worker.EndAborted:
+	case session.EndAborted:
 		return slog.LevelInfo, "session ended: the client aborted it", ""
-	case worker.EndSlowConsumer:
+	case session.EndSlowConsumer:
 		message = "session ended: the client reads too slowly and its send queue is full (limits.outbox)"
 		return slog.LevelInfo, message, ""
-	case worker.EndKilled:
+	case session.EndKilled:
 		return slog.LevelInfo, "session ended: killed", e.Text
-	case worker.EndReloaded:
+	case session.EndReloaded:
 		return slog.LevelInfo, "session ended: its access was withdrawn", e.Text
 	}
 	if e.Reason == wamp.CloseSystemShutdown {

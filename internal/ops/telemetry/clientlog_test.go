@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/base/logsample"
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/session"
 )
 
 // Each address gets one log line, and further requests are counted.
@@ -50,8 +50,8 @@ func BenchmarkSessionEnd(b *testing.B) {
 	for i := uint64(1); b.Loop(); i++ {
 		v := NewClient("192.0.2.7:4711", false, 1)
 		v.address[13] = byte(i)
-		l.LogSessionEnd(&worker.End{
-			Cause:   worker.EndConnectionLost,
+		l.LogSessionEnd(&session.End{
+			Cause:   session.EndConnectionLost,
 			Session: i,
 			Realm:   "realm1",
 			AuthID:  "joe",

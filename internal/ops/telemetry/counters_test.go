@@ -6,15 +6,15 @@ import (
 
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // The first realms are counted by name. The others share a label that is not a valid realm name.
 func TestRealmLabelsAreBounded(t *testing.T) {
 	t.Parallel()
 	var configs []route.RealmConfig
-	for i := range worker.MaxRealmsWithOwnCounters + 7 {
+	for i := range session.MaxRealmsWithOwnCounters + 7 {
 		configs = append(configs, route.RealmConfig{Name: fmt.Sprint("realm", i+1)})
 	}
 	realmLimitRefusals, err := route.NewRealms(configs...)
@@ -23,10 +23,10 @@ func TestRealmLabelsAreBounded(t *testing.T) {
 	}
 	s := Sample{Realms: realmLimitRefusals.All(), Workers: make([]WorkerSample, 1)}
 	counted := &s.Workers[0].Realms
-	counted[0] = worker.RealmStats{Events: 5, Calls: 6}
-	counted[worker.MaxRealmsWithOwnCounters] = worker.RealmStats{Events: 7, Calls: 8}
+	counted[0] = session.RealmStats{Events: 5, Calls: 6}
+	counted[session.MaxRealmsWithOwnCounters] = session.RealmStats{Events: 7, Calls: 8}
 	c := s.Counters()
-	last := worker.MaxRealmsWithOwnCounters
+	last := session.MaxRealmsWithOwnCounters
 	if len(c.RealmSessions) != last+1 || len(c.RealmEvents) != last+1 || len(c.RealmCalls) != last+1 {
 		t.Fatalf("%d realms are listed, %d with events, %d with calls; want %d",
 			len(c.RealmSessions), len(c.RealmEvents), len(c.RealmCalls), last+1)

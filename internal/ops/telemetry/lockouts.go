@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 const (
@@ -56,8 +56,8 @@ func (l *Lockouts) SetUsers(authIDs map[string]bool) {
 }
 
 // recordEnd records a failed login, or the end of a session.
-func (l *Lockouts) recordEnd(e *worker.End, c *Client, now int64) {
-	isFailure := e.Session == 0 && e.Cause != worker.EndAborted && e.Reason != wamp.CloseSystemShutdown
+func (l *Lockouts) recordEnd(e *session.End, c *Client, now int64) {
+	isFailure := e.Session == 0 && e.Cause != session.EndAborted && e.Reason != wamp.CloseSystemShutdown
 	lasted := time.Duration(now - int64(c.connectedAtDeciseconds)*tenthOfSecond)
 	// Only the bridge's connections suppress failures.
 	wasIdle := e.Session != 0 && c.suppressLoginFailures && lasted >= auth.BridgeIdleTimeout

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 func TestLockouts(t *testing.T) {
@@ -39,7 +39,7 @@ func TestLockouts(t *testing.T) {
 		for second := range 300 {
 			activity.HasSession = c.sessionFrom <= second && second < c.sessionUntil
 			if second > 0 && second == c.sessionUntil {
-				l.recordEnd(&worker.End{Session: 1, AuthID: "backend"}, &client, int64(second)*int64(time.Second))
+				l.recordEnd(&session.End{Session: 1, AuthID: "backend"}, &client, int64(second)*int64(time.Second))
 			}
 			if c.briefSessionEvery > 0 {
 				activity.EndedSession = uint64(second / c.briefSessionEvery)
@@ -50,7 +50,7 @@ func TestLockouts(t *testing.T) {
 				last = second
 			}
 			if second < c.failsUntil {
-				l.recordEnd(&worker.End{AuthID: cmp.Or(c.authID, "backend"), Reason: wamp.ErrAuthenticationDenied},
+				l.recordEnd(&session.End{AuthID: cmp.Or(c.authID, "backend"), Reason: wamp.ErrAuthenticationDenied},
 					&client, 0)
 			}
 		}

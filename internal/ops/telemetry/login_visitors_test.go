@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 func TestLoggedOutVisitorsAreNotLoginFailures(t *testing.T) {
@@ -16,7 +16,7 @@ func TestLoggedOutVisitorsAreNotLoginFailures(t *testing.T) {
 	visited.Summarize(now, 0)
 
 	visited.record(netip.MustParseAddr("192.0.2.1"),
-		&worker.End{Cause: worker.EndByRouter, Reason: wamp.ErrRevoked, Text: "not logged in", Untold: true})
+		&session.End{Cause: session.EndByRouter, Reason: wamp.ErrRevoked, Text: "not logged in", Untold: true})
 
 	if got := visited.Summarize(now, 0); !reflect.DeepEqual(got, idle.Summarize(now, 0)) {
 		t.Errorf("after a visit without a cookie, the logins are %+v, want no failure", got)

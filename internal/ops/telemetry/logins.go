@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/logsample"
 	"kleeblatt/internal/ops/alarm"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 const (
@@ -42,8 +42,8 @@ type loginFailure struct {
 	after        loginCheck // the check that preceded the failure
 }
 
-func (l *LoginFailures) record(address netip.Addr, e *worker.End) {
-	if l == nil || e.Cause == worker.EndAborted || e.Reason == wamp.CloseSystemShutdown {
+func (l *LoginFailures) record(address netip.Addr, e *session.End) {
+	if l == nil || e.Cause == session.EndAborted || e.Reason == wamp.CloseSystemShutdown {
 		return
 	}
 	// Visitors who are not logged in to an embedding program are no sign of a fault.

@@ -9,7 +9,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/ops/alarm"
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/session"
 )
 
 func TestFailingLoginsRaiseAnAlarm(t *testing.T) {
@@ -41,8 +41,8 @@ func TestFailingLoginsRaiseAnAlarm(t *testing.T) {
 				succeeded += c.successes
 				for range failures {
 					address := failed % c.addresses
-					e := worker.End{
-						Cause:  worker.EndByRouter,
+					e := session.End{
+						Cause:  session.EndByRouter,
 						Reason: denied,
 						Text:   strings.ReplaceAll(c.text, "#", fmt.Sprint(address)),
 					}

@@ -19,11 +19,11 @@ import (
 
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // clusters holds the single node and the three-node cluster that all tests share. Tests are
@@ -135,7 +135,7 @@ func startNode(words ...string) (*node.Node, error) {
 	}
 
 	// The scripted callees expect their invocations as 1, 2 and so on.
-	overrides := node.Overrides{Worker: func(c *worker.WorkerConfig) { c.NumbersInvocationsFromOne = true }}
+	overrides := node.Overrides{Worker: func(c *session.Config) { c.NumbersInvocationsFromOne = true }}
 	return node.StartWith(cfg, slog.New(slog.DiscardHandler), node.Options{Overrides: overrides})
 }
 

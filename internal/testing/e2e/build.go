@@ -36,7 +36,7 @@ var BuildChaos = sync.OnceValues(func() (string, error) {
 // BuildCounting compiles a binary that counts how often each statement of the router has run, and
 // writes the counts to $GOCOVERDIR when it exits.
 var BuildCounting = sync.OnceValues(func() (string, error) {
-	const packages = "kleeblatt/cmd/kleeblatt,kleeblatt/broker/...,kleeblatt/dealer,kleeblatt/internal/worker," +
+	const packages = "kleeblatt/cmd/kleeblatt,kleeblatt/broker/...,kleeblatt/dealer/...,kleeblatt/internal/worker," +
 		"kleeblatt/internal/session/...,kleeblatt/internal/route/...,kleeblatt/internal/auth/revocation," +
 		"kleeblatt/internal/cluster/...,kleeblatt/internal/store/...,kleeblatt/internal/node," +
 		"kleeblatt/internal/node/plugin,kleeblatt/internal/ops/...,kleeblatt/internal/base/reserve"

@@ -8,15 +8,12 @@ import (
 	"testing"
 )
 
-const workerFolder = "internal/worker"
-
-// eachWorkerName calls f for each identifier in the functions of the worker's files, with the
-// function's name.
-func eachWorkerName(t *testing.T, f func(s source, function string, name *ast.Ident)) {
+// eachName calls f for each identifier in the functions of a package, with the function's name.
+func eachName(t *testing.T, folder string, f func(s source, function string, name *ast.Ident)) {
 	t.Helper()
-	isWorkerSource := func(p string) bool { return isGo(p) && !isTest(p) && folderOf(p) == workerFolder }
+	isSource := func(p string) bool { return isGo(p) && !isTest(p) && folderOf(p) == folder }
 
-	for _, s := range sources(t, isWorkerSource, 0) {
+	for _, s := range sources(t, isSource, 0) {
 		for _, decl := range s.file.Decls {
 			function, ok := decl.(*ast.FuncDecl)
 			if !ok || function.Body == nil {
@@ -35,7 +32,7 @@ func eachWorkerName(t *testing.T, f func(s source, function string, name *ast.Id
 // A second queue of incoming messages would need its own rules for pauses, limits and order.
 func TestOnlyTheInboxGivesAMessageItsTurn(t *testing.T) {
 	uses := 0
-	eachWorkerName(t, func(s source, function string, name *ast.Ident) {
+	eachName(t, "internal/worker", func(s source, function string, name *ast.Ident) {
 		if name.Name != "onMessage" && name.Name != "onTruncatedMessage" {
 			return
 		}
@@ -55,25 +52,25 @@ func TestOnlyTheInboxGivesAMessageItsTurn(t *testing.T) {
 // A producer that asks about only some of the places where output waits overflows the others.
 func TestReplaysAskWhetherOutputIsBackedUp(t *testing.T) {
 	producers := []string{"retained_", "recovery", "history"}
-	parts := []string{"isCongested", "outboxCongestedFlag", "isHeldOutputOverLimit", "isHalfFull", "isCallerLagging"}
+	parts := []string{"IsCongested", "OutboxCongestedFlag", "IsHeldOutputOverLimit"}
 
 	uses := 0
-	eachWorkerName(t, func(s source, _ string, name *ast.Ident) {
+	eachName(t, "broker", func(s source, _ string, name *ast.Ident) {
 		if !slices.ContainsFunc(producers, func(prefix string) bool {
 			return strings.HasPrefix(path.Base(s.path), prefix)
 		}) {
 			return
 		}
 
-		if name.Name == "isBackedUp" {
+		if name.Name == "IsBackedUp" {
 			uses++
 		}
 		if slices.Contains(parts, name.Name) {
-			t.Errorf("%s:%d uses %s: use Worker.isBackedUp instead", s.path, s.line(name), name.Name)
+			t.Errorf("%s:%d uses %s: use Core.IsBackedUp instead", s.path, s.line(name), name.Name)
 		}
 	})
 
 	if uses == 0 {
-		t.Error("found no use of isBackedUp: update this rule")
+		t.Error("found no use of IsBackedUp: update this rule")
 	}
 }

@@ -89,7 +89,7 @@ func (s *source) check(folder string, files []*ast.File) *types.Package {
 	return p
 }
 
-// integer returns the value of a constant such as "internal/worker.maxBarrierMillis".
+// integer returns the value of a constant such as "internal/session.maxBarrierMillis".
 func (s *source) integer(name string) (int64, bool) {
 	folder, ident, _ := strings.Cut(name, ".")
 	if p := s.packages[folder]; p != nil {

@@ -7,6 +7,7 @@ import (
 	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/procedures"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/worker"
@@ -19,15 +20,15 @@ type Bench struct {
 	Worker     *worker.Worker
 	Tables     *tables.Tables
 	realms     *route.Realms
-	Effects    []worker.Effect
+	Effects    []session.Effect
 	input      worker.Input
-	lastConnID worker.Conn
+	lastConnID session.Conn
 	// HelloDetails is the HELLO.Details of the sessions that join.
 	HelloDetails string
 }
 
 func NewBench(t testing.TB, workers int) *Bench {
-	c := New(t, 1, workers, 0, worker.Limits{})
+	c := New(t, 1, workers, 0, session.Limits{})
 	return &Bench{
 		HelloDetails: CancelAndProgressFeatures,
 		T:            t,
@@ -38,7 +39,7 @@ func NewBench(t testing.TB, workers int) *Bench {
 }
 
 // Step feeds the worker one input. The effects are valid until the next step.
-func (b *Bench) Step(in worker.Input) []worker.Effect {
+func (b *Bench) Step(in worker.Input) []session.Effect {
 	b.input = in
 	b.input.Now = 1
 	b.Effects = b.Worker.Step(&b.input, b.Effects[:0])
@@ -47,10 +48,10 @@ func (b *Bench) Step(in worker.Input) []worker.Effect {
 
 // ApplyProposals passes the proposals among the worker's effects fx to the routing tables, and
 // their outcomes back to the worker.
-func (b *Bench) ApplyProposals(fx []worker.Effect) {
+func (b *Bench) ApplyProposals(fx []session.Effect) {
 	var tx []tables.Effect
 	for i := range fx {
-		if fx[i].Kind == worker.FxPropose {
+		if fx[i].Kind == session.FxPropose {
 			tx = b.Tables.Propose(*fx[i].Op, fx[i].Token, 1, tx)
 		}
 	}
@@ -68,7 +69,7 @@ func (b *Bench) ApplyProposals(fx []worker.Effect) {
 	}
 }
 
-func (b *Bench) FeedMessage(c worker.Conn, msg []byte) []worker.Effect {
+func (b *Bench) FeedMessage(c session.Conn, msg []byte) []session.Effect {
 	return b.Step(worker.Input{Kind: worker.InMessage, Conn: c, Bytes: msg})
 }
 
@@ -88,19 +89,19 @@ func EncodeFromJSON(t testing.TB, s wamp.Serializer, json string) []byte {
 
 // Join opens a session in realm "r" and sends msgs, given as JSON. It returns the connection and
 // the session id.
-func (b *Bench) Join(s wamp.Serializer, msgs ...string) (worker.Conn, uint64) {
+func (b *Bench) Join(s wamp.Serializer, msgs ...string) (session.Conn, uint64) {
 	return b.JoinRealm("r", s, msgs...)
 }
 
-func (b *Bench) JoinRealm(realm string, s wamp.Serializer, msgs ...string) (worker.Conn, uint64) {
+func (b *Bench) JoinRealm(realm string, s wamp.Serializer, msgs ...string) (session.Conn, uint64) {
 	b.lastConnID++
 	c := b.lastConnID
 	b.Step(worker.Input{Kind: worker.InOpened, Conn: c, Serializer: s})
-	var session uint64
+	var id uint64
 	for _, e := range b.FeedMessage(c, EncodeFromJSON(b.T, s, fmt.Sprintf(`[1,%q,%s]`, realm, b.HelloDetails))) {
-		if e.Kind == worker.FxSend {
+		if e.Kind == session.FxSend {
 			welcome, _ := codec.ToJSON(nil, s, e.Bytes)
-			if _, err := fmt.Sscanf(string(welcome), "[2,%d,", &session); err != nil {
+			if _, err := fmt.Sscanf(string(welcome), "[2,%d,", &id); err != nil {
 				b.T.Fatalf("instead of WELCOME came %s", welcome)
 			}
 		}
@@ -108,7 +109,7 @@ func (b *Bench) JoinRealm(realm string, s wamp.Serializer, msgs ...string) (work
 	for _, m := range msgs {
 		b.ApplyProposals(b.FeedMessage(c, EncodeFromJSON(b.T, s, m)))
 	}
-	return c, session
+	return c, id
 }
 
 // RegistrationID returns the id of a procedure's registration.
@@ -124,7 +125,7 @@ func (b *Bench) ExpectNoAllocs(name string, f func()) {
 	}
 }
 
-func (b *Bench) ExpectEffectKinds(fx []worker.Effect, kinds ...worker.EffectKind) {
+func (b *Bench) ExpectEffectKinds(fx []session.Effect, kinds ...session.EffectKind) {
 	b.T.Helper()
 	if len(fx) != len(kinds) {
 		b.T.Fatalf("%d effects, want %d", len(fx), len(kinds))

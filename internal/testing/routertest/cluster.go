@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/cluster/tables"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/worker"
@@ -22,12 +23,12 @@ import (
 type Cluster struct {
 	T                testing.TB
 	Nodes            []*Node
-	conns            map[worker.Conn]*Client
+	conns            map[session.Conn]*Client
 	queues           map[queueKey]*actionQueue
 	queuesByFirstUse []*actionQueue
 	queueOrderRand   *rand.Rand // picks the next queue; nil: queues are drained in the order of their first use
 	Now              int64
-	lastConnID       worker.Conn
+	lastConnID       session.Conn
 	randomID         func() uint64 // generates the publication ids of meta events
 
 	// while set, payload conversions that run outside the event loop (FxConvertPayload) do not
@@ -60,7 +61,7 @@ type Client struct {
 	Name        string
 	Node        *Node
 	WorkerIndex int
-	ID          worker.Conn
+	ID          session.Conn
 	Serializer  wamp.Serializer
 	Closed      bool // the connection is closed, so the worker must send it no further message
 	// Disconnected is true once the worker has been notified that the connection has ended.
@@ -227,10 +228,10 @@ func authWithCallout(realm string) *auth.Realm {
 	return r
 }
 
-func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *Cluster {
+func New(t testing.TB, nodes, workers int, seed uint64, limits session.Limits) *Cluster {
 	c := &Cluster{
 		T:        t,
-		conns:    map[worker.Conn]*Client{},
+		conns:    map[session.Conn]*Client{},
 		queues:   map[queueKey]*actionQueue{},
 		Now:      1,
 		randomID: rand.New(rand.NewPCG(3, seed)).Uint64,
@@ -261,7 +262,7 @@ func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *C
 		n.Tables.TellBy(n.Directory)
 		for w := range workers {
 			random := rand.New(rand.NewPCG(uint64(i)<<8|uint64(w), seed))
-			n.Workers = append(n.Workers, worker.NewWorker(worker.WorkerConfig{
+			n.Workers = append(n.Workers, worker.NewWorker(session.Config{
 				Index: w, Count: workers, Node: fmt.Sprint("n", i), Realms: realms, Rand: random.Uint64, Agent: "test",
 				Limits: limits, NumbersInvocationsFromOne: true,
 			}))
@@ -342,28 +343,28 @@ func (n *Node) Feed(worker int, in worker.Input) {
 	}
 }
 
-func (n *Node) execEffect(index int, e *worker.Effect) {
+func (n *Node) execEffect(index int, e *session.Effect) {
 	c := n.Cluster
 	switch e.Kind {
-	case worker.FxSend:
+	case session.FxSend:
 		n.sendToClient(e.Conn, e.Bytes)
-	case worker.FxFanout:
+	case session.FxFanout:
 		for _, conn := range e.Conns {
 			n.sendToClient(conn, n.Workers[index].Message(e))
 		}
-	case worker.FxClose, worker.FxResetConnection:
+	case session.FxClose, session.FxResetConnection:
 		conn := c.conns[e.Conn]
 		if conn.Closed {
 			c.T.Errorf("%s: closed twice", conn.Name)
 		}
 		conn.Closed = true
-		if e.Kind == worker.FxResetConnection {
+		if e.Kind == session.FxResetConnection {
 			conn.OnReceive("reset", nil)
 		} else {
 			conn.OnReceive("closed", nil)
 		}
 		c.enqueueAction(queueKey{n.Index, -2, n.Index, index, int(e.Conn)}, nil, func() { c.Disconnect(conn) })
-	case worker.FxWakeAt:
+	case session.FxWakeAt:
 		// the tick is due at the end of this loop iteration; later deadlines expire only when a
 		// test sends a tick
 		if e.N <= c.Now {
@@ -371,20 +372,20 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 				n.Feed(index, worker.Input{Kind: worker.InTick})
 			})
 		}
-	case worker.FxConvertPayload:
+	case session.FxConvertPayload:
 		job := n.Workers[index].Conversion()
 		c.enqueueAction(queueKey{n.Index, -4, n.Index, index, 0}, func() bool { return !c.HoldConversions }, func() {
 			job.Run()
 			n.ConversionCount++
 			n.Feed(index, worker.Input{Kind: worker.InPayloadConverted})
 		})
-	case worker.FxPause:
+	case session.FxPause:
 		c.conns[e.Conn].Paused = true
 		c.conns[e.Conn].OnReceive("paused", nil)
-	case worker.FxResume:
+	case session.FxResume:
 		c.conns[e.Conn].Paused = false
 		c.conns[e.Conn].OnReceive("resumed", nil)
-	case worker.FxPostToWorker:
+	case session.FxPostToWorker:
 		n.PostedFrameCount++
 		if int(e.Worker) == index {
 			c.T.Error("a worker posts to itself")
@@ -394,7 +395,7 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 		c.enqueueAction(queueKey{n.Index, index, n.Index, to, 0}, nil, func() {
 			n.Feed(to, worker.Input{Kind: worker.InFrame, Bytes: b})
 		})
-	case worker.FxForward:
+	case session.FxForward:
 		n.ForwardedFrameCount += e.Nodes.Len()
 		b := append([]byte(nil), e.Bytes...)
 		lane := int(e.Lane % 4)
@@ -407,11 +408,11 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 				n.forwardFrame(c.Nodes[at], lane, b)
 			})
 		}
-	case worker.FxPropose:
+	case session.FxPropose:
 		op := *e.Op
 		token := e.Token
 		c.enqueueAction(queueKey{n.Index, index, n.Index, -1, 0}, nil, func() { n.propose(op, token) })
-	case worker.FxNotifyClusterLoop:
+	case session.FxNotifyClusterLoop:
 		op := *e.Op
 		c.enqueueAction(queueKey{n.Index, index, n.Index, -1, 0}, nil, func() {
 			if op.Kind == route.OpSubscribed || op.Kind == route.OpUnsubscribed {
@@ -433,7 +434,7 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 			}
 			n.execTableEffects()
 		})
-	case worker.FxQuery:
+	case session.FxQuery:
 		q := e.Query
 		token := e.Token
 		c.enqueueAction(queueKey{n.Index, index, n.Index, -1, 0}, nil, func() {
@@ -445,7 +446,7 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 	}
 }
 
-func (n *Node) sendToClient(id worker.Conn, b []byte) {
+func (n *Node) sendToClient(id session.Conn, b []byte) {
 	conn := n.Cluster.conns[id]
 	if conn.Closed {
 		n.Cluster.T.Errorf("%s: a message behind the last one: %x", conn.Name, b)
@@ -743,7 +744,7 @@ func (c *Cluster) ExpectNoStateLeft() {
 }
 
 func (c *Cluster) DisconnectAll() {
-	for id := worker.Conn(1); id <= c.lastConnID; id++ {
+	for id := session.Conn(1); id <= c.lastConnID; id++ {
 		c.Disconnect(c.conns[id])
 	}
 	c.Settle()

@@ -3,11 +3,12 @@ package routertest
 import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 )
 
 // ResumeGrace is how long a presence member stays in the member list after its session was lost.
-const ResumeGrace = worker.DefaultResumeGrace
+const ResumeGrace = session.DefaultResumeGrace
 
 // FlushPresenceUpdates queues each node's pending presence updates for delivery to the node's
 // workers. Test nodes send these updates only when FlushPresenceUpdates is called, so the test

@@ -3,6 +3,7 @@ package simnode
 import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/worker"
 )
 
@@ -27,9 +28,13 @@ type Frame struct {
 }
 
 // observeStep wraps the worker's Step, and calls report after each forward frame of a publication.
-func observeStep(w *worker.Worker, index int, report func(Frame)) func(*worker.Input, []worker.Effect) []worker.Effect {
+func observeStep(
+	w *worker.Worker,
+	index int,
+	report func(Frame),
+) func(*worker.Input, []session.Effect) []session.Effect {
 	var frame wire.Frame
-	return func(in *worker.Input, out []worker.Effect) []worker.Effect {
+	return func(in *worker.Input, out []session.Effect) []session.Effect {
 		id := uint64(0)
 		ok := in.Kind == worker.InFrame
 		if ok {
@@ -60,8 +65,8 @@ func observeStep(w *worker.Worker, index int, report func(Frame)) func(*worker.I
 			e := &out[at+i]
 			to := 1
 			switch e.Kind {
-			case worker.FxPostToWorker:
-			case worker.FxForward:
+			case session.FxPostToWorker:
+			case session.FxForward:
 				to = e.Nodes.Len()
 			default:
 				continue

@@ -13,6 +13,7 @@ import (
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -89,7 +90,7 @@ type Config struct {
 
 	// The following functions change the components' configurations before they are used.
 	Config func(*config.Config)
-	Worker func(*worker.WorkerConfig)
+	Worker func(*session.Config)
 	Tables func(*tables.Config)
 	Gossip func(*gossip.Config)
 	Link   func(*link.Config)
@@ -167,7 +168,7 @@ func New(c Config) *Node {
 		}
 	}
 	if c.Frame != nil {
-		p.Step = func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect {
+		p.Step = func(index int, w *worker.Worker) func(*worker.Input, []session.Effect) []session.Effect {
 			return observeStep(w, index, c.Frame)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // IdleDetection is how long a node needs to detect that a peer is silent when their link is idle.
@@ -119,7 +119,7 @@ func (w *World) Start(name string, workers int) *Node {
 	}
 
 	changeWorker := c.Worker
-	c.Worker = func(cfg *worker.WorkerConfig) {
+	c.Worker = func(cfg *session.Config) {
 		cfg.NumbersInvocationsFromOne = true
 		if changeWorker != nil {
 			changeWorker(cfg)

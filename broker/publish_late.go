@@ -1,0 +1,82 @@
+package broker
+
+import (
+	"kleeblatt/broker/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/session"
+	"kleeblatt/internal/wamp"
+)
+
+// Ordinary subscribers get the x_once events that a reconnected publisher has overtaken late. But a
+// retained event, and every event of a subscription with x_newest, is a value that replaces the one
+// before. A late value is skipped if its topic has had a newer one.
+
+// valueOrder is the state of that check for the publication that is being delivered.
+type valueOrder struct {
+	// Whether the publication has been recorded for all subscribers, as a retained value and as a
+	// value for x_newest.
+	isRecordedAsRetained, isRecordedForNewest bool
+}
+
+// admit reports whether an ordinary subscriber may get a publication, and then records it as the
+// topic's value.
+func (v *valueOrder) admit(b *Broker, slot uint32, id uint64, f *wire.Frame, node route.NodeSlot) bool {
+	usesNewest := b.core.Sessions.Receivers[slot].Flags&session.UsesNewestFlag != 0 &&
+		b.newestSubscriptions.bySlot[slot].intervalsBySubscription[id] != 0
+	if !usesNewest && f.Flags&wire.FlagRetain == 0 {
+		return true
+	}
+
+	values := b.eventRecovery.store.NewerValues()
+	arrival := b.fanout.arrival
+	all := eventstore.ValueScope{RetainedOnly: !usesNewest}
+	own := eventstore.ValueScope{RetainedOnly: !usesNewest, Session: b.core.Sessions.BySlot[slot].ID}
+	isSuperseded := arrival.IsLate() &&
+		(values.HasNewer(all, f, arrival, uint8(node)) || values.HasNewer(own, f, arrival, uint8(node)))
+	if isSuperseded || hasLaterRetainedEvent(b, slot, id, f) {
+		return false
+	}
+
+	isRecorded := &v.isRecordedAsRetained
+	if usesNewest {
+		isRecorded = &v.isRecordedForNewest
+	}
+	switch {
+	case !values.IsRecording():
+		return true
+	case f.Filter.Has != 0:
+		values.Record(b.core.Now, own, f, arrival, uint8(node))
+	case !*isRecorded:
+		*isRecorded = true
+		values.Record(b.core.Now, all, f, arrival, uint8(node))
+	}
+	return true
+}
+
+// hasLaterRetainedEvent reports whether a subscription has begun with a retained event that follows
+// f in its publisher sequence. The worker may never have seen that event live.
+func hasLaterRetainedEvent(b *Broker, slot uint32, id uint64, f *wire.Frame) bool {
+	if f.Flags&wire.FlagOnceSequence == 0 {
+		return false
+	}
+	s := &b.core.Sessions.BySlot[slot]
+	e := s.Realm.Retained().Of(wamp.UnsafeString(f.URI)).LatestFor(s.ID, s.AuthID, s.AuthRole)
+	return e != nil && b.wasReplayed(slot, id, e.ID) && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once)
+}
+
+// versionOf returns the version of a publication with retain. A retry whose publisher has already
+// retained a later value counts as older than that one. Otherwise a client that has got that value
+// in an earlier session would take the retry for news, and go back.
+func (b *Broker) versionOf(f *wire.Frame, realm *route.Realm) uint64 {
+	if f.Flags&wire.FlagOnceSequence != 0 && f.Filter.Has == 0 {
+		e := realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
+
+		// A session sends its publications in order, so only another one can have a later value.
+		mayFollow := e != nil && e.Publisher != f.From.Session && e.Filter.Has == 0
+		if mayFollow && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once) {
+			return e.Clock - 1
+		}
+	}
+	return b.core.Config.Realms.NextVersion(b.core.Now)
+}
