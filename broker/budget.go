@@ -19,7 +19,6 @@ func (s subscription) keptTableBytes() int {
 // parts. The first covers the subscriptions and registrations that end with the session. The others
 // cover the kept subscriptions and the presence memberships, which outlive the session.
 func (b *Broker) TableBytesOf(slot uint32) (plain, kept, memberships int) {
-
 	b.subscribers.EachHeld(Slot(slot), func(id uint64) bool {
 		if b.isKept(slot, id) {
 			kept += b.subscriptionsByID.get(id).tableBytes()

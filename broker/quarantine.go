@@ -28,7 +28,6 @@ func (b *Broker) OnPermissionConfirmed(slot uint32, p session.Permission) {
 
 // isResultQuarantined reports whether the caller of a meta procedure must not get its result.
 func (b *Broker) isResultQuarantined(slot uint32, callID uint64) bool {
-
 	if !b.core.Quarantine.Affects(slot) {
 		return false
 	}

@@ -84,6 +84,7 @@ func (b *Broker) initEventStore() {
 // outbox when the session's subscriptions overlap.
 const maxResumeReplayPageBytes = 512 << 10
 
+// OnEventStoreView installs the event store's new view of the cluster.
 func (b *Broker) OnEventStoreView(v *eventstore.RosterView) {
 	if c := &b.topicMatchCache; c.keptTopics != v.Topics {
 		c.keptTopics = v.Topics
@@ -95,6 +96,7 @@ func (b *Broker) OnEventStoreView(v *eventstore.RosterView) {
 	b.handleStoreProgress()
 }
 
+// OnStoreMessage passes a message from another worker's event store to this one.
 func (b *Broker) OnStoreMessage(node route.NodeSlot, msg []byte) {
 	if int(node) >= topics.MaxNodes || b.eventRecovery.store.Receive(b.core.Now, uint8(node), msg) != nil {
 		b.core.Stats.BadFrames++

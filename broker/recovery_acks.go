@@ -194,6 +194,7 @@ func (b *Broker) notRecordedReason(f *wire.Frame, to *topicMatches, realm *route
 	return ""
 }
 
+// OnHistoryConfirmed records that the cluster loop has stored n more events, and acknowledges them.
 func (b *Broker) OnHistoryConfirmed(n uint64, clock int64) {
 	b.eventRecovery.ackQueues.historyClock = clock
 	b.eventRecovery.ackQueues.historyConfirmationsReceived += n

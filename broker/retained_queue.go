@@ -253,7 +253,7 @@ func (s *retainedReplaySet) tick(now int64) {
 }
 
 // advanceSessionReplays advances the replays of one session. If they are unfinished, it queues the
-// session again, unless the session has to wait for Worker.onOutputReleased.
+// session again, unless the session has to wait for Broker.ContinueReplays.
 func (s *retainedReplaySet) advanceSessionReplays(q *replayQueue) {
 	for len(q.list) > 0 {
 		r := q.list[0]

@@ -18,6 +18,7 @@ import (
 // This file is the caller's side of a call. The call's record stays in Dealer.outgoingCalls until
 // the caller has received its one final response (CAL-04).
 
+// OnCall authorizes a CALL, and routes it to a callee, an HTTP backend or a meta procedure.
 func (d *Dealer) OnCall(slot uint32, m *codec.Message) {
 	s := &d.core.Sessions.BySlot[slot]
 	o := &m.Options

@@ -226,6 +226,7 @@ func (d *Dealer) invocationOf(slot uint32, m *codec.Message) *inflight.Invocatio
 	return v
 }
 
+// OnYield passes a callee's result to the caller's worker.
 func (d *Dealer) OnYield(slot uint32, m *codec.Message) {
 	v := d.invocationOf(slot, m)
 	if v == nil {

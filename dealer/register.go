@@ -323,6 +323,7 @@ func registerErrorText(op *route.Op, err string) string {
 		"or options.force_reregister to take it over from an old session of the same callee"
 }
 
+// OnRegisterApplied responds to the REGISTER that has waited for the proposal p.
 func (d *Dealer) OnRegisterApplied(p *session.Proposal, id uint64, err string) {
 	q := &p.WaitingRequests[0]
 	if !d.core.IsSessionOpen(q) {

@@ -101,6 +101,7 @@ func (d *Dealer) Tidy() {
 	}
 }
 
+// RegistrationsOf returns the ids of a session's registrations.
 func (d *Dealer) RegistrationsOf(slot uint32) (ids []uint64) {
 	first := d.core.Sessions.BySlot[slot].FirstRegistrationIndex
 	for at := first; at != 0; at = d.registrations.byIndex[at].nextIndexInSession {

@@ -121,13 +121,14 @@ func (c *Core) ApplyBackpressure(receiver uint32, f *wire.Frame, slot uint32, no
 	}
 }
 
+// IsCongested reports whether a session's outbox is more than half full.
 func (c *Core) IsCongested(slot uint32) bool {
 	return c.Sessions.Receivers[slot].Flags&OutboxCongestedFlag != 0
 }
 
 // IsBackedUp reports whether output that can wait, such as a replay or a correction, must not be
-// produced now. It covers every place where a session's output is queued. Each of them calls
-// onOutputReleased when it has passed output on.
+// produced now. It covers every place where a session's output is queued. Each of them has the
+// broker continue its replays when it has passed output on.
 func (c *Core) IsBackedUp(slot uint32) bool {
 	return c.IsCongested(slot) || c.IsHeldOutputOverLimit(slot) ||
 		c.Near.Responses.isHalfFull(c.Sessions.Receivers[slot].Conn)
@@ -309,6 +310,7 @@ func (c *Core) StopReading(slot uint32) {
 	}
 }
 
+// UnpauseSession ends n pauses of a session, and resumes reading after the last one.
 func (c *Core) UnpauseSession(slot uint32, n uint16) {
 	s := &c.Sessions.BySlot[slot]
 	s.PauseCount -= min(n, s.PauseCount)
@@ -547,7 +549,6 @@ func (c *Core) RecordOutboxLevel(slot uint32, level uint8) {
 		}
 	case OutboxFull:
 		r.Flags |= OutboxCongestedFlag
-
 	}
 }
 

@@ -54,6 +54,7 @@ func (l *lateLink) onDrained() {
 	l.transferBalance = 0
 }
 
+// TrafficOfCallFrame classifies the frame of a call for the allowance of a late link.
 func TrafficOfCallFrame(f *wire.Frame) LinkTraffic {
 	isProgressive := f.Flags&wire.FlagMoreChunks != 0 || (f.Kind == wire.Reply && f.Flags&wire.FlagProgress != 0)
 	if isProgressive || len(f.Payload.Raw) >= minTransferBytes {

@@ -50,6 +50,7 @@ func (c *Core) SendGoodbye(slot uint32, reason string, next State) {
 	c.SendGoodbyeWithText(slot, reason, "", next)
 }
 
+// SendGoodbyeWithText is SendGoodbye with a message for the client.
 func (c *Core) SendGoodbyeWithText(slot uint32, reason, message string, next State) {
 	c.SetEndReason(End{Cause: EndByRouter, Reason: reason, Text: message})
 	c.host.TerminateSession(slot, next)

@@ -119,13 +119,11 @@ func (u *ResourceUsage) init(c *Config) {
 	u.TableMemory = newTableMemoryTracker(c)
 	u.throttledSince = map[uint32]int64{}
 	u.remotePausesExpireAt = map[uint32]int64{}
-
 }
 
 func (u *ResourceUsage) ForgetSession(slot uint32) {
 	delete(u.throttledSince, slot)
 	delete(u.remotePausesExpireAt, slot)
-
 }
 
 // ChargeDelayedEvent charges the bytes of a delayed event to an owner. If they do not fit in the

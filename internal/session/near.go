@@ -57,7 +57,6 @@ func (n *NearWaits) OnPeerChanged(node, level uint8) {
 	}
 
 	p.core.ScheduleStoreTick(p.core.Now)
-
 }
 
 // OnTablesConfirmed handles InTablesConfirmed.
@@ -71,11 +70,9 @@ func (n *NearWaits) OnTablesConfirmed(serial uint64, isComplete bool) {
 
 // Stop ends all waits for good, because the node is about to stop.
 func (n *NearWaits) Stop() {
-
 	n.Peers.IsStopped = true
 	n.Peers.awaited = topics.NodeSet{}
 	n.Peers.skipped = topics.NodeSet{}
-
 }
 
 // NearWait is a wait until some peers have applied what the worker had done before it began. The

@@ -66,6 +66,7 @@ type gatedOutput struct {
 // peers have applied the worker's table changes.
 func (h *HeldResponses) Hold(conn Conn) { h.HoldFor(conn, h.peers.beginForTables()) }
 
+// HoldFor is Hold with a given wait.
 func (h *HeldResponses) HoldFor(conn Conn, wait NearWait) {
 	if o := h.byConn[conn]; wait.IsPending() && (o == nil || o.lastWait != wait) {
 		h.gates = append(h.gates, gate{wait: wait, output: h.addGate(conn, wait)})
@@ -197,7 +198,7 @@ func (h *HeldResponses) wakeRequests(conn Conn) {
 	}
 }
 
-// filterOutput holds back the effects from w.effects[from] on that are behind a gate, and then
+// filterOutput holds back the effects from Core.Effects[from] on that are behind a gate, and then
 // emits those whose gate has opened.
 func (h *HeldResponses) filterOutput(from int) {
 	c := h.core

@@ -6,6 +6,7 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
+// EmitEffect appends an effect to those of the current step.
 func (c *Core) EmitEffect(e Effect) { c.Effects = append(c.Effects, e) }
 
 // NewEffect appends an effect whose fields the caller sets in place. It is cheaper than EmitEffect,
@@ -70,6 +71,7 @@ func (c *Core) EncodeFrame(f *wire.Frame) []byte {
 	return c.Arena[at:len(c.Arena):len(c.Arena)]
 }
 
+// PostToWorker sends a frame to another worker of this node.
 func (c *Core) PostToWorker(worker int, frame []byte) {
 	c.Stats.Posts++
 	e := c.NewEffect(FxPostToWorker)

@@ -30,6 +30,7 @@ func (p *PeerStates) setLate(node uint8, isLate bool) {
 	}
 }
 
+// IsReachable reports whether a node is neither lost nor behind a stuck link.
 func (p *PeerStates) IsReachable(node uint8) bool {
 	return !p.UnreachableNodes.Has(node) && !p.nodesWithStuckLink.Has(node)
 }

@@ -114,10 +114,12 @@ func (q *Quarantine) RemoveGrants(slot uint32) {
 	q.sessions.Receivers[slot].Flags &^= grantsQuarantinedFlag
 }
 
+// CoversSession reports whether a session is in the first stage.
 func (q *Quarantine) CoversSession(slot uint32) bool {
 	return q.sessions.Receivers[slot].Flags&sessionQuarantinedFlag != 0
 }
 
+// Affects reports whether a session is in either stage.
 func (q *Quarantine) Affects(slot uint32) bool {
 	return q.sessions.Receivers[slot].Flags&QuarantineFlags != 0
 }
@@ -127,6 +129,7 @@ func (q *Quarantine) AwaitsDecision(slot uint32, p Permission) bool {
 	return q.grantsBySlot[slot][p] != nil
 }
 
+// Covers reports whether a session must not get data from other nodes under a permission.
 func (q *Quarantine) Covers(slot uint32, p Permission) bool {
 	return q.CoversSession(slot) || q.AwaitsDecision(slot, p)
 }

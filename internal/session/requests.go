@@ -38,6 +38,7 @@ func (c *Core) FailRequest(slot uint32, typ wamp.MessageType, request uint64, ur
 	c.FailRequestWithCause(slot, typ, request, uri, text, c.Shutdown.CauseOf(typ, uri))
 }
 
+// FailRequestWithCause is FailRequest with a given detail x_cause.
 func (c *Core) FailRequestWithCause(slot uint32, typ wamp.MessageType, request uint64, uri, text, cause string) {
 	if c.Sessions.BySlot[slot].State != StateOpen {
 		return
@@ -76,6 +77,7 @@ func (s *Session) DecideDisclosure(o *codec.Options) (disclose, allowed bool) {
 	return requested, true
 }
 
+// Identity returns the session as frames name it.
 func (s *Session) Identity() wire.Identity {
 	return wire.Identity{
 		Session:  s.ID,

@@ -88,5 +88,6 @@ func (c *Core) SharePayload(want SharedPayload, raw []byte) uint64 {
 	return c.addSharedPayload(&p)
 }
 
-// extraEventHeadBytes is the space ahead of a shared payload for the longer heads of later EVENTs.
+// extraEventHeadBytes is the extra space in front of a shared payload. The head of a later EVENT
+// can be longer than that of the first, because it may include the escaped topic.
 const extraEventHeadBytes = 8 * wamp.MaxURIBytes

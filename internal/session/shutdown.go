@@ -27,6 +27,7 @@ const (
 // ShuttingDownText explains why a draining node has refused a call.
 const ShuttingDownText = "this node is shutting down; reconnect and retry"
 
+// RestrictsCalls reports whether the drain of a node without peers refuses some calls.
 func (s *Shutdown) RestrictsCalls() bool { return s.LoneStage != LoneDrainServing }
 
 // CauseOf returns the detail x_cause for an error of the router, or "".

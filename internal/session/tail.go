@@ -55,7 +55,6 @@ var tailTextByEndCause = [EndReloaded + 1]string{
 }
 
 func (t *TailRecorder) OnSessionEnd(slot uint32, e *End) {
-
 	r := t.RecordOf(tail.Leave, slot, "")
 	r.Text = cmp.Or(tailTextByEndCause[e.Cause], e.Text)
 	if e.Cause != EndClientGoodbye {

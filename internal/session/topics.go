@@ -30,8 +30,8 @@ func (c *Core) EncodeSessionTopicEvent(slot uint32, id uint64, args ...any) []by
 }
 
 // announceLargeMessages inserts a kleeblatt.session.on_large event ahead of each large message in
-// w.out[from:]. A browser sees no progress within a message, so without the announcement it would
-// mistake a slow connection for a silent node.
+// Core.Effects[from:]. A browser sees no progress within a message, so without the announcement it
+// would mistake a slow connection for a silent node.
 func (c *Core) announceLargeMessages(from int) {
 	isLarge := func(e Effect) bool {
 		return c.MessageBytes(&e) > minAnnouncedMessageBytes && (e.Kind == FxSend || e.Kind == FxFanout)

@@ -47,7 +47,6 @@ type HeldOutput struct {
 	placeholders   []*MessagePlaceholder
 	completeAllNow bool // all payload conversions have to complete in this step
 	connOverLimit  Conn // a receiver with so much held output that its senders have to pause; 0 if none
-
 }
 
 // heldEffect is an effect that waits behind a payload conversion. It owns its memory, and always
@@ -96,6 +95,7 @@ func (h *HeldOutput) exceedsBytes(limit int) bool {
 	return bytes > limit
 }
 
+// EmitPlaceholder emits the effect that stands for a message until its payload is converted.
 func (c *Core) EmitPlaceholder(conns []Conn, p *MessagePlaceholder) {
 	h := &c.Transcoding.HeldOutput
 	c.EmitEffect(Effect{Kind: fxPlaceholder, Conns: conns, N: int64(len(h.placeholders))})
@@ -128,6 +128,7 @@ func (c *Core) DropHeldOutput(conn Conn) {
 	}
 }
 
+// OnConverted records that the running conversion has finished.
 func (c *Core) OnConverted() {
 	if h := &c.Transcoding.HeldOutput; h.runningConversion != nil {
 		h.runningConversion.isDone = true
@@ -186,8 +187,8 @@ func (c *Core) FinishOutput(from int) {
 	}
 }
 
-// HoldOutput moves the placeholders in w.out[from:], and the effects that must not overtake them,
-// to the held output.
+// HoldOutput moves the placeholders in Core.Effects[from:], and the effects that must not overtake
+// them, to the held output.
 func (c *Core) HoldOutput(from int) {
 	h := &c.Transcoding.HeldOutput
 	effects := append(c.Scratch.effectsCopy[:0], c.Effects[from:]...)
@@ -281,6 +282,7 @@ func (c *Core) holdEffect(e heldEffect) {
 	h.bytes += heldEffectOverheadBytes + len(e.Bytes) + e.sharedPayload.lenWithoutHead() + 8*len(e.Conns)
 }
 
+// PauseForHeldOutput pauses a session of this worker until less output is held for a receiver.
 func (c *Core) PauseForHeldOutput(session uint64, receiver ReceiverKey) {
 	if slot, ok := c.SessionByID(session); ok {
 		if _, joined := c.Pauses.addPausedSender(receiver, pausedSender{session: session, isLocal: true}); joined {

@@ -38,6 +38,7 @@ func InvalidURIText(uri []byte, match wamp.Match, strict bool) string {
 	return "the URI has a leading, trailing or repeated dot; only patterns allow that (options.match)"
 }
 
+// StringArgumentAt returns the argument at index i, if it is a string.
 func StringArgumentAt(args []any, i int) (string, bool) {
 	if i >= len(args) {
 		return "", false

@@ -82,6 +82,8 @@ func (ib *inboxes) hasStartingSubscriptions(slot uint32) bool {
 		return true
 	}
 
+	// Kept subscriptions and barriers wait for all peers. A far or frozen one must not stall the
+	// session's other requests.
 	awaitsAllPeers := pending.Subscriptions > 0 || isResuming
 	return pending.PresenceJoins > 0 || (awaitsAllPeers && w.core.Near.Peers.AwaitsAll())
 }

@@ -53,8 +53,8 @@ func (w *Worker) postprocessOutput(in *Input, from int) {
 // for the given receiver. A result or error from another worker does not identify the callee that
 // sent it, so that callee cannot be paused, and only session.Limits.HeldBytes bounds such output.
 func (w *Worker) pauseInputSender(in *Input, receiver session.ReceiverKey) {
-	for _, session := range w.inboxes.sendersOfIteration() {
-		w.core.PauseForHeldOutput(session, receiver)
+	for _, id := range w.inboxes.sendersOfIteration() {
+		w.core.PauseForHeldOutput(id, receiver)
 	}
 
 	switch f := &w.core.Scratch.ReceivedFrame; {
@@ -71,7 +71,6 @@ func (w *Worker) pauseInputSender(in *Input, receiver session.ReceiverKey) {
 // completeConversion sends the messages of the oldest payload conversion, and releases the output
 // that waited only for them. If the conversion has not run yet, it runs now, on the event loop.
 func (w *Worker) completeConversion() {
-
 	w.broker.EndBatch()
 	waitingConns, notifications := w.core.ReleaseOutput(w.broker.AddGapNoticeToPosition)
 	w.broker.ReportDroppedEvents()
