@@ -3,7 +3,6 @@ package transport
 import (
 	"bytes"
 	"encoding/binary"
-	"math"
 
 	"kleeblatt/internal/wamp"
 )
@@ -38,11 +37,6 @@ func (a *arena) pushWholeFrame(c *conn, start uint32) {
 // frameBatches divides the messages that are queued for c into batches, and puts a WebSocket header
 // in front of each. The caller must have stored the end of the last range.
 func (a *arena) frameBatches(c *conn) {
-	limit := maxBatchBytes
-	if c.encoding != encLengthPrefixed {
-		limit = math.MaxInt
-	}
-
 	previous := uint32(0)
 	for first := c.firstRangeIndex; first != 0; first = a.ranges[previous].nextIndex {
 		if a.ranges[first].isFramed {
@@ -50,7 +44,14 @@ func (a *arena) frameBatches(c *conn) {
 			continue
 		}
 
-		last, size := a.delimitBatch(first, limit)
+		var last uint32
+		var size int
+		if c.encoding == encLengthPrefixed {
+			last, size = a.delimitBinaryBatch(first)
+		} else {
+			last, size = a.delimitJSONBatch(first)
+		}
+
 		start := len(a.buf)
 		a.buf = appendHeader(a.buf, c.opcode, size)
 		c.queuedBytes += len(a.buf) - start
@@ -67,42 +68,61 @@ func (a *arena) frameBatches(c *conn) {
 	c.lastRangeIndex = previous
 }
 
-// delimitBatch returns the last range and the size of the batch that begins with the range first.
-// It splits a range that exceeds the limit, whose messages must then have length prefixes. A batch
-// has at least one message.
-func (a *arena) delimitBatch(first uint32, limit int) (last uint32, size int) {
-	at := first
-	for at != 0 && !a.ranges[at].isFramed {
-		r := a.ranges[at]
-		rangeBytes := int(r.endOffset - r.start)
-		if rangeBytes > limit-size {
-			break
-		}
-		size += rangeBytes
+// delimitJSONBatch returns the last range and the size of the batch that begins with the range
+// first. It extends up to the next control frame.
+func (a *arena) delimitJSONBatch(first uint32) (last uint32, size int) {
+	for at := first; at != 0 && !a.ranges[at].isFramed; at = a.ranges[at].nextIndex {
+		size += int(a.ranges[at].endOffset - a.ranges[at].start)
 		last = at
-		at = r.nextIndex
-	}
-	if at == 0 || a.ranges[at].isFramed {
-		return last, size
-	}
-
-	r := a.ranges[at]
-	end := r.start
-	for end < r.endOffset {
-		messageBytes := 4 + binary.BigEndian.Uint32(a.buf[end:])
-		if size > 0 && int(messageBytes) > limit-size {
-			break
-		}
-		size += int(messageBytes)
-		end += messageBytes
-		last = at
-	}
-
-	if r.start < end && end < r.endOffset {
-		a.ranges[at] = arenaRange{start: r.start, endOffset: end, nextIndex: uint32(len(a.ranges))}
-		a.ranges = append(a.ranges, arenaRange{start: end, endOffset: r.endOffset, nextIndex: r.nextIndex})
 	}
 	return last, size
+}
+
+// delimitBinaryBatch is delimitJSONBatch for messages with length prefixes. It also ends the batch
+// at maxBatchBytes, and splits a range if necessary.
+//
+// The messages of a batch have one type, because a browser runs no promise callback between them.
+// Otherwise a page would handle an event before the result of a call that precedes it.
+func (a *arena) delimitBinaryBatch(first uint32) (last uint32, size int) {
+	batchType := byte(0)
+	for at := first; at != 0 && !a.ranges[at].isFramed; at = a.ranges[at].nextIndex {
+		r := a.ranges[at]
+		for start := r.start; start < r.endOffset; {
+			end := start + 4 + binary.BigEndian.Uint32(a.buf[start:])
+			messageType := msgPackMessageType(a.buf[start+4 : end])
+			messageBytes := int(end - start)
+			if size > 0 && (messageType != batchType || size+messageBytes > maxBatchBytes) {
+				a.splitRange(at, start)
+				return last, size
+			}
+
+			batchType = messageType
+			size += messageBytes
+			last = at
+			start = end
+		}
+	}
+	return last, size
+}
+
+// msgPackMessageType returns the type of a WAMP message in MessagePack, and 0 for one in CBOR.
+func msgPackMessageType(msg []byte) byte {
+	const fixArray = 0x90
+	if len(msg) < 2 || msg[0]&0xF0 != fixArray {
+		return 0
+	}
+	return msg[1]
+}
+
+// splitRange makes a range begin at the offset, which lies within the range at.
+func (a *arena) splitRange(at, offset uint32) {
+	r := a.ranges[at]
+	if offset == r.start {
+		return
+	}
+
+	a.ranges[at] = arenaRange{start: r.start, endOffset: offset, nextIndex: uint32(len(a.ranges))}
+	a.ranges = append(a.ranges, arenaRange{start: offset, endOffset: r.endOffset, nextIndex: r.nextIndex})
 }
 
 // endBatches frames the messages that are queued for c, and leaves all further output unbatched.

@@ -16,7 +16,8 @@ import (
 )
 
 // FuzzBatchedOutput queues messages and pings for two batched connections, with one step for each
-// byte. Each connection must get its own in order, in few batches that keep the size limit.
+// byte. Each connection must get its own in order, in few batches that keep the size limit and
+// have one type of message.
 func FuzzBatchedOutput(f *testing.F) {
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -27,7 +28,7 @@ func FuzzBatchedOutput(f *testing.F) {
 		f.Add(steps)
 	}
 
-	sizes := []int{1, 2, 100, 300, 5000, maxBatchBytes/2 - 4, maxBatchBytes - 4, maxBatchBytes + 1}
+	sizes := []int{2, 3, 100, 300, 5000, maxBatchBytes/2 - 4, maxBatchBytes - 4, maxBatchBytes + 1}
 	f.Fuzz(func(t *testing.T, steps []byte) {
 		l := bareLoop(t, &hooks{})
 		var conns [2]*conn
@@ -40,6 +41,12 @@ func FuzzBatchedOutput(f *testing.F) {
 		// More steps could fill the arena, whose early flush ends a batch.
 		for n, step := range steps[:min(len(steps), 120)] {
 			msg := bytes.Repeat([]byte{byte(n)}, sizes[step%8])
+			msg[0] = 0x93 // an array
+			msg[1] = 36
+			if step>>4 == 1 {
+				msg[1] = 50
+			}
+
 			i := step >> 3 & 1
 			switch kind := step >> 4; {
 			case kind == 0:
@@ -96,7 +103,7 @@ func readBatchedOutput(t *testing.T, c *conn) (messages [][]byte) {
 		if len(rest) > 0 && len(frame.Payload) > maxBatchBytes {
 			t.Errorf("a batch of several messages has %d bytes, want at most %d", len(frame.Payload), maxBatchBytes)
 		}
-		if previousBytes+4+len(first) <= maxBatchBytes {
+		if previousBytes+4+len(first) <= maxBatchBytes && messages[len(messages)-1][1] == first[1] {
 			t.Errorf("a message of %d bytes starts a batch, although the last one has %d", len(first), previousBytes)
 		}
 		previousBytes = len(frame.Payload)
@@ -105,6 +112,9 @@ func readBatchedOutput(t *testing.T, c *conn) (messages [][]byte) {
 			var msg []byte
 			msg, rest, _ = cutBatch(wamp.MsgPack, rest)
 			messages = append(messages, msg)
+			if msg[1] != first[1] {
+				t.Errorf("a batch has the message types %d and %d, want only one", first[1], msg[1])
+			}
 		}
 	}
 	return messages

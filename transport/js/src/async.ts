@@ -12,7 +12,8 @@ export async function callApplication<Args extends unknown[]>(
   callback: ((...args: Args) => unknown) | undefined,
   ...args: Args
 ): Promise<void> {
-  if (callback) await callback(...args);
+  const result = callback?.(...args);
+  if (result) await result;
 }
 
 export interface Deferred<T = void> {
@@ -61,20 +62,55 @@ export function startTimer(ms: number, callback: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
+/** The part of an AbortSignal that the client uses. */
+export interface Signal {
+  readonly aborted: boolean;
+  readonly reason: any;
+  addEventListener(type: "abort", listener: () => void): void;
+  removeEventListener(type: "abort", listener: () => void): void;
+}
+
+/** The signal of one request. In Node.js, an AbortSignal with its listeners costs more than the rest of a call. */
+export class Abort implements Signal {
+  aborted = false;
+  reason: any;
+  #listeners: (() => void)[] = [];
+  #controller?: AbortController;
+
+  /** The AbortSignal for the application or a Web API. It is created on demand. */
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.aborted) this.#controller.abort(this.reason);
+    return this.#controller.signal;
+  }
+
+  addEventListener(_: "abort", listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  removeEventListener(_: "abort", listener: () => void): void {
+    this.#listeners = this.#listeners.filter((other) => other !== listener);
+  }
+
+  abort(reason: unknown): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
+    for (const listener of this.#listeners) listener();
+    this.#controller?.abort(reason);
+  }
+}
+
 /** Settles like the value, or rejects as soon as the signal aborts. */
-export function abortable<T>(value: T | Promise<T>, signal: AbortSignal): Promise<T> {
+export function abortable<T>(value: T | Promise<T>, signal: Signal): Promise<T> {
   return new Promise((resolve, reject) => {
-    const abort = () => reject(signal.reason);
-    if (signal.aborted) abort();
-    signal.addEventListener("abort", abort);
-    Promise.resolve(value)
-      .then(resolve, reject)
-      .then(() => signal.removeEventListener("abort", abort));
+    const removeListener = onAbort(signal, () => reject(signal.reason));
+    Promise.resolve(value).then(resolve, reject).then(removeListener);
   });
 }
 
 /** Calls `stop` as soon as the signal is aborted. Returns a function that removes the listener. */
-export function onAbort(signal: AbortSignal | undefined, stop: () => void): () => void {
+export function onAbort(signal: Signal | undefined, stop: () => void): () => void {
   if (signal?.aborted) stop();
   signal?.addEventListener("abort", stop);
   return () => signal?.removeEventListener("abort", stop);

@@ -1,4 +1,4 @@
-import {callApplication} from "./async.ts";
+import {callApplication, type Signal} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {withDeadline} from "./deadline.ts";
 import {detailsKey} from "./details.ts";
@@ -40,8 +40,9 @@ export function call(
 ): Promise<any> {
   const {requests, codec, timers, timing} = host;
   const {kwargs, timeout, idempotent, onprogress, signal, ...options} = parsedOptions;
-  const wireOptions = {...toWireOptions(codec, options), receive_progress: !!onprogress};
-  const payload = encodePayload(codec, args, kwargs);
+  const wireOptions = toWireOptions(codec, options);
+  wireOptions.receive_progress = !!onprogress;
+  const payload = encodePayload(codec, args, kwargs, true);
   const message = [Type.Call, 0, wireOptions, procedure, ...payload];
 
   const bytes = payloadBytes(payload);
@@ -52,13 +53,13 @@ export function call(
   // A signal aborts its calls one by one, and the later ones must not take the places of the earlier ones.
   const isReady = (connection: Connection) => connection.hasFreeCall && !signal?.aborted && (hooks.isReady?.() ?? true);
 
-  function send(connection: Connection, attempt: number, deadline: AbortSignal): Promise<any> {
+  function send(connection: Connection, attempt: number, deadline?: Signal): Promise<any> {
     wasSent = true;
     let first = true;
     return connection.request(message, {
       signal: deadline,
       // The second reason is that of AbortSignal.timeout.
-      hasTimedOut: () => uriOf(deadline.reason) === timedOut || deadline.reason?.name === "TimeoutError",
+      hasTimedOut: () => uriOf(deadline!.reason) === timedOut || deadline!.reason?.name === "TimeoutError",
       onresponse: (result) => resultValue(result[3], result[4]),
       onprogress(result) {
         const retry = attempt > 1 ? [{attempt, first}] : [];
@@ -68,7 +69,7 @@ export function call(
     });
   }
 
-  return withDeadline({name: procedure, timeout, signal, detail}, async (deadline) => {
+  async function sendAndRetry(deadline?: Signal): Promise<any> {
     const awaitsReconnect = requests.connection?.current === false;
     const followsOutage = awaitsReconnect || performance.now() - requests.reconnectedAt < calleeReturnTime;
     let retries = 0;
@@ -81,7 +82,7 @@ export function call(
         };
         return await requests.run(run, {isReady, signal: deadline, bytes, login});
       } catch (e) {
-        if (!idempotent || deadline.aborted) throw e;
+        if (!idempotent || deadline?.aborted) throw e;
 
         // A drain ends by itself, however long it takes, so its refusals do not use up the retries.
         if (isDrainRefusal(e)) {
@@ -94,5 +95,7 @@ export function call(
         retries++;
       }
     }
-  });
+  }
+
+  return timeout || signal ? withDeadline({name: procedure, timeout, signal, detail}, sendAndRetry) : sendAndRetry();
 }

@@ -1,4 +1,12 @@
+import type {Message} from "./protocol.ts";
+
 export type Data = string | Uint8Array<ArrayBuffer>;
+
+/** A decoded message, with the size of its encoding. */
+export interface Received {
+  message: Message;
+  bytes: number;
+}
 
 /** A serializer. It accepts the values that JSON.stringify accepts, and also binary data, bigint and Encoded. */
 export interface Codec {
@@ -7,8 +15,9 @@ export interface Codec {
   /**
    * Throws a TypeError for a value whose content would be left out.
    * With mayShare, the result may be a view of a larger buffer, so it should not be stored.
+   * With hasPrefix, a binary result begins with the length of the rest, like a message in a batch.
    */
-  encode(value: unknown, mayShare?: boolean): Data;
+  encode(value: unknown, mayShare?: boolean, hasPrefix?: boolean): Data;
   /** Decodes a message from the socket, or a result of encode. */
   decode(data: any): any;
   /** Returns the type of an encoded container, and undefined for any other value. */
@@ -22,8 +31,8 @@ export interface Codec {
 export class Encoded {
   data: Data;
 
-  constructor(codec: Codec, value: unknown) {
-    this.data = codec.encode(value);
+  constructor(codec: Codec, value: unknown, mayShare?: boolean) {
+    this.data = codec.encode(value, mayShare);
   }
 }
 

@@ -1,4 +1,4 @@
-import {abortable, ignore, startTimer} from "./async.ts";
+import {Abort, abortable, ignore, onAbort, startTimer} from "./async.ts";
 import {WampError} from "./errors.ts";
 import {timedOut} from "./protocol.ts";
 
@@ -18,21 +18,20 @@ export interface Deadline {
  */
 export async function withDeadline<T>(
   {name, timeout, signal, detail = () => ""}: Deadline,
-  action: (signal: AbortSignal) => T | Promise<T>,
+  action: (deadline: Abort) => T | Promise<T>,
 ): Promise<T> {
   if (signal?.aborted) throw signal.reason;
 
-  const controller = new AbortController();
-  const abort = () => controller.abort(signal?.reason);
+  const deadline = new Abort();
   const expire = () =>
-    controller.abort(new WampError(timedOut, `${name} did not respond within ${timeout} ms${detail()}`));
-  signal?.addEventListener("abort", abort);
+    deadline.abort(new WampError(timedOut, `${name} did not respond within ${timeout} ms${detail()}`));
+  const removeListener = onAbort(signal, () => deadline.abort(signal!.reason));
   const cancelTimer = timeout ? startTimer(timeout, expire) : ignore;
 
   try {
-    return await abortable(action(controller.signal), controller.signal);
+    return await abortable(action(deadline), deadline);
   } finally {
     cancelTimer();
-    signal?.removeEventListener("abort", abort);
+    removeListener();
   }
 }

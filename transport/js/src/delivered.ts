@@ -42,7 +42,7 @@ export class DeliveredEvents {
   }
 
   /** Reports whether the listener needs an event that the session `source` has received. */
-  lacks({topic, publication, details}: api.Event, source: number): boolean {
+  lacksEvent({topic, publication, details}: api.Event, source: number): boolean {
     const {_ver: version, _original: id = publication, _cleared: cleared, retained}: Dict = details;
     const last = this.#values.get(topic);
 

@@ -148,7 +148,7 @@ export class Fallback {
 
     const offers = this.#offers;
     const since = performance.now();
-    const probe = withDeadline({timeout: probeTimeout, signal: this.#closing}, async (signal) => {
+    const probe = withDeadline({timeout: probeTimeout, signal: this.#closing}, async ({signal}) => {
       const request = async () => (await post(url, "probe", {signal})).json();
       // The first connect may have no later attempt, so one error of a proxy must not decide it.
       const offer = await (this.#failures > 1 ? request() : request().catch(request).catch(request));

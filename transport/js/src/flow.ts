@@ -1,6 +1,6 @@
 // Flow control for bulk work, which is the streams and outboxes of a session.
 
-import {onAbort, startTimer} from "./async.ts";
+import {Abort, onAbort, type Signal, startTimer} from "./async.ts";
 import {WampError} from "./errors.ts";
 import {type Dict, maxRequests, type Message, timedOut} from "./protocol.ts";
 
@@ -29,7 +29,7 @@ export interface FlowHost {
   ping(): Promise<boolean>;
   request(
     message: Message,
-    handlers: {onprogress(result: Message): void; signal: AbortSignal; hasTimedOut(): boolean},
+    handlers: {onprogress(result: Message): void; signal: Signal; hasTimedOut(): boolean},
   ): Promise<Message>;
 }
 
@@ -130,7 +130,7 @@ export class Flow {
   async call(message: Message, {timeout, ontimeout, onprogress, signal}: BulkCall): Promise<Message> {
     if (signal?.aborted) throw signal.reason;
 
-    const controller = new AbortController();
+    const controller = new Abort();
     // Most calls end within this time, and need no ping. The others share pings.
     const pingDelay = timeout / 10;
     let deadline = 0;
@@ -156,7 +156,7 @@ export class Flow {
 
     const response = this.#host.request(message, {
       onprogress: (result) => restart(onprogress?.(result)),
-      signal: controller.signal,
+      signal: controller,
       hasTimedOut: () => !signal?.aborted,
     });
     let cancelTimer = startTimer(pingDelay, check);

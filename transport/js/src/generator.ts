@@ -16,7 +16,8 @@ export async function drainGenerator(
     while (!signal.aborted) {
       const {done, value} = await iterator.next();
       if (done) return value;
-      if (!signal.aborted) await onitem(value);
+      const pause = !signal.aborted && onitem(value);
+      if (pause) await pause;
     }
     throw signal.reason;
   } catch (e) {

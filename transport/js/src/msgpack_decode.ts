@@ -1,7 +1,7 @@
 // The MessagePack decoder. Decoding is synchronous, so all sessions share its state.
 
-import {narrowInteger} from "./codec.ts";
-import type {Dict} from "./protocol.ts";
+import {narrowInteger, type Received} from "./codec.ts";
+import type {Dict, Message} from "./protocol.ts";
 import {textClass} from "./runtime.ts";
 
 let decoder: TextDecoder | undefined;
@@ -139,9 +139,26 @@ function readValue(): unknown {
   return code < 0xde ? readArray(readUint(code - 0xdb)) : readMap(readUint(code - 0xdd));
 }
 
-export function decodeMsgpack(data: ArrayBuffer | Uint8Array): any {
+function setInput(data: ArrayBuffer | Uint8Array): void {
   input = ArrayBuffer.isView(data) ? data : new Uint8Array(data);
   inputView = new DataView(input.buffer, input.byteOffset, input.length);
   position = 0;
+}
+
+export function decodeMsgpack(data: ArrayBuffer | Uint8Array): any {
+  setInput(data);
   return readValue();
+}
+
+/** Decodes the messages of a batch. It throws if one does not match its length prefix. */
+export function decodeBatch(batch: ArrayBuffer): Received[] {
+  setInput(batch);
+  const messages = [];
+  while (position < input.length) {
+    const bytes = readUint(2);
+    const end = position + bytes;
+    messages.push({message: readValue() as Message, bytes});
+    if (position !== end || end > input.length) throw new RangeError("unexpected end of data");
+  }
+  return messages;
 }

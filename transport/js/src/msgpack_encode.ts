@@ -5,7 +5,7 @@ import {Encoded} from "./codec.ts";
 import {checkContent, isBoxed, refuseLoss} from "./content.ts";
 
 const initialBufferBytes = 4096;
-const maxIdleBufferBytes = 1 << 20;
+const maxIdleBufferBytes = 2 << 20;
 const slabBytes = 16 << 10;
 
 let output = new Uint8Array(initialBufferBytes);
@@ -25,7 +25,7 @@ function replaceBuffer(size: number): void {
 /** Appends n bytes, and returns their offset. It may replace the buffer, so call it before you use `output`. */
 function reserve(n: number): number {
   const offset = outputLength;
-  if (offset + n > output.length) replaceBuffer(2 * (offset + n));
+  if (offset + n > output.length) replaceBuffer(2 * offset + n + initialBufferBytes);
   outputLength += n;
   return offset;
 }
@@ -52,32 +52,40 @@ function writeContainerHeader(fixCode: number, code16: number, count: number): v
   else writeHeader(code16 + 1, 4, count);
 }
 
+function writeStringHeader(size: number): void {
+  if (size < 32) writeHeader(0xa0 | size);
+  else writeSized(0xd9, size);
+}
+
 function writeRaw(bytes: Uint8Array): void {
   const offset = reserve(bytes.length);
   output.set(bytes, offset);
 }
 
-/** Writes a string of fewer than 32 characters without TextEncoder. Returns false if it is not ASCII. */
+/** Writes a string of fewer than 256 characters without TextEncoder. Returns false if it is not ASCII. */
 function writeShortAscii(text: string): boolean {
-  const offset = reserve(1 + text.length);
-  output[offset] = 0xa0 | text.length;
-  for (let i = 0; i < text.length; i++) {
+  const {length} = text;
+  const start = outputLength;
+  writeStringHeader(length);
+
+  const offset = reserve(length);
+  const bytes = output;
+  let bits = 0;
+  for (let i = 0; i < length; i++) {
     const code = text.charCodeAt(i);
-    if (code >= 128) {
-      outputLength = offset;
-      return false;
-    }
-    output[offset + 1 + i] = code;
+    bytes[offset + i] = code;
+    bits |= code;
   }
-  return true;
+
+  if (bits >= 128) outputLength = start;
+  return bits < 128;
 }
 
 function writeString(text: string): void {
-  if (text.length < 32 && writeShortAscii(text)) return;
+  if (text.length < 256 && writeShortAscii(text)) return;
 
   const bytes = utf8(text);
-  if (bytes.length < 32) writeHeader(0xa0 | bytes.length);
-  else writeSized(0xd9, bytes.length);
+  writeStringHeader(bytes.length);
   writeRaw(bytes);
 }
 
@@ -113,25 +121,41 @@ function writeArray(array: unknown[]): void {
   for (let i = 0; i < length; i++) writeValue(array[i]);
 }
 
+/** Reads each property only once, so it writes the header last. */
+function writeProperties(object: any): void {
+  const start = reserve(1);
+  let count = 0;
+  for (const key in object) {
+    if (!Object.prototype.hasOwnProperty.call(object, key)) continue;
+    const value = object[key];
+    if (value === undefined || typeof value === "function") continue;
+    writeString(key);
+    writeValue(value);
+    count++;
+  }
+
+  const extraBytes = count < 16 ? 0 : count < 65536 ? 2 : 4;
+  const end = reserve(extraBytes);
+  if (extraBytes) output.copyWithin(start + 1 + extraBytes, start + 1, end);
+  outputLength = start;
+  writeContainerHeader(0x80, 0xde, count);
+  outputLength = end + extraBytes;
+}
+
 function writeObject(object: any): void {
-  const bytes = asBytes(object);
+  if (object instanceof Encoded) return writeRaw(object.data as Bytes);
+
+  const bytes = object.constructor !== Object && asBytes(object);
   if (bytes) {
     writeSized(0xc4, bytes.length);
     writeRaw(bytes);
-  } else if (object instanceof Encoded) {
-    writeRaw(object.data as Bytes);
   } else if (typeof object.toJSON === "function") {
     writeValue(object.toJSON());
   } else if (isBoxed(object)) {
     writeValue(object.valueOf());
   } else {
     checkContent(object);
-    const keys = Object.keys(object).filter((key) => object[key] !== undefined && typeof object[key] !== "function");
-    writeContainerHeader(0x80, 0xde, keys.length);
-    for (const key of keys) {
-      writeString(key);
-      writeValue(object[key]);
-    }
+    writeProperties(object);
   }
 }
 
@@ -159,12 +183,13 @@ function copyToSlab(start: number): Bytes {
   return slab.subarray(slabLength - size, slabLength);
 }
 
-export function encodeMsgpack(value: unknown, mayShare?: boolean): Bytes {
+export function encodeMsgpack(value: unknown, mayShare?: boolean, hasPrefix?: boolean): Bytes {
   // The buffer is not empty if a getter or toJSON has made a request of its own.
-  const start = outputLength;
+  const start = reserve(hasPrefix ? 4 : 0);
 
   try {
     writeValue(value);
+    if (hasPrefix) outputView.setUint32(start, outputLength - start - 4);
     return mayShare && outputLength - start < slabBytes / 8 ? copyToSlab(start) : output.slice(start, outputLength);
   } finally {
     outputLength = start;

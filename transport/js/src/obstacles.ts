@@ -3,7 +3,8 @@ export type ObstacleReporter = (error?: Error) => void;
 
 /** The errors after which the client is retrying. Syncs and hooks show them while they wait. */
 export class Obstacles {
-  readonly watchers = new Set<() => void>();
+  /** They get the topic whose error has changed, unless the change affects all. */
+  readonly watchers = new Set<(topic?: string) => void>();
   #errors = new Map<string, Error>();
 
   /**
@@ -27,7 +28,7 @@ export class Obstacles {
 
       if (error) this.#errors.set(key, error);
       else this.#errors.delete(key);
-      for (const watcher of this.watchers) watcher();
+      for (const watcher of this.watchers) watcher(topic);
     };
   }
 }

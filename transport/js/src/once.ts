@@ -3,6 +3,7 @@ import {randomToken} from "./bytes.ts";
 import type {Connection} from "./connection.ts";
 import {ConnectionLost, messageOf, uriOf, WampError} from "./errors.ts";
 import type {Host} from "./host.ts";
+import {IdTable} from "./idtable.ts";
 import {type Payload, payloadBytes} from "./payload.ts";
 import {
   type Dict,
@@ -36,12 +37,14 @@ interface Outgoing {
 }
 
 interface Publication extends Outgoing {
+  /** Its key in the table of unacknowledged publications. */
+  serial: number;
   bytes: number;
   login: Login;
   /** Resolves with the publication id. */
   acknowledged: Deferred<number>;
   /** Its number in the stream, once it has been sent with x_once. */
-  sequence?: number;
+  sequenceNumber?: number;
   /** Resolves when the latest attempt has ended. */
   inFlight?: Promise<void>;
   /** The error of an attempt that got no response. While it is set, the publication waits for a retry. */
@@ -56,16 +59,15 @@ export class OnceStream {
    * Nothing follows the PUBLISH with the receipt until its response, so that it can be repeated if
    * the receipt is refused.
    */
-  blocked = false;
+  isBlocked = false;
 
   #host: Host;
   #name = randomToken();
   #lastSequence = 0;
   /** In the order of publishing. */
-  #unacknowledged = new Set<Publication>();
+  #unacknowledged = new IdTable<Publication>();
   #bytes = 0;
-  /** The latest publication, until it has ended. */
-  #latest?: Publication;
+  #lastSerial = 0;
   /** The router's latest receipt. It orders the publications of a new session after those of earlier ones. */
   #receipt = "";
   /** The connection that has been given the receipt. */
@@ -75,21 +77,28 @@ export class OnceStream {
     this.#host = host;
   }
 
-  get idle(): boolean {
+  get isAllAcknowledged(): boolean {
     return !this.#unacknowledged.size;
   }
 
   /** Returns a function that reports whether one of the publications so far has yet to be sent or repeated. */
   watchBacklog(): () => boolean {
-    const latest = this.#latest!;
-    return () => this.#unacknowledged.has(latest) && (!latest.inFlight || !!latest.lost);
+    const serial = this.#lastSerial;
+    return () => {
+      const latest = this.#unacknowledged.get(serial);
+      return !!latest && (!latest.inFlight || !!latest.lost);
+    };
   }
 
-  /** Resolves with the publication id, or without `waits` when a connection has taken the publication. */
-  async publish(outgoing: Outgoing, waits: boolean, isReady: () => boolean): Promise<number | undefined> {
+  /** Resolves with the publication id, or without `waits` when the publication is written. */
+  async publish(
+    {topic, options, payload, retries}: Outgoing,
+    waits: boolean,
+    isReady: () => boolean,
+  ): Promise<number | undefined> {
     const {requests} = this.#host;
     const count = this.#unacknowledged.size;
-    const bytes = payloadBytes(outgoing.payload) + overheadBytes;
+    const bytes = payloadBytes(payload) + overheadBytes;
     if (count && this.#bytes + bytes > maxBufferedBytes) {
       throw new WampError(
         unavailable,
@@ -98,27 +107,30 @@ export class OnceStream {
     }
 
     const acknowledged = deferred<number>();
-    const publication = {...outgoing, bytes, login: requests.login, acknowledged};
-    this.#unacknowledged.add(publication);
+    const serial = ++this.#lastSerial;
+    const publication = {topic, options, payload, retries, serial, bytes, login: requests.login, acknowledged};
+    this.#unacknowledged.set(serial, publication);
     this.#bytes += bytes;
-    this.#latest = publication;
 
-    const sent = requests
-      .run((connection) => void this.#send(connection, publication), {isReady, hasOwnLimit: true})
-      .catch((e) => this.#fail(publication, e));
-    if (!waits) await sent;
+    const send = (connection: Connection) => {
+      this.#send(connection, publication);
+      return connection;
+    };
+    const sent = requests.run(send, {isReady, hasOwnLimit: true}).catch((e) => this.#fail(publication, e));
+    // The program may end right after this call. Publications that do not await each other still share the write.
+    if (!waits) (await sent)?.flush();
     // A failure to send, such as that of a closed session, also rejects without `waits`.
-    if (waits || !this.#unacknowledged.has(publication)) return acknowledged.promise;
+    if (waits || !this.#unacknowledged.get(serial)) return acknowledged.promise;
 
-    const ended = acknowledged.promise.catch((e) => logUnpublished(outgoing.topic, e));
+    const ended = acknowledged.promise.catch((e) => logUnpublished(topic, e));
     if (count >= busyCount || this.#bytes > busyBytes) await ended;
     return undefined;
   }
 
   /** Repeats the publications whose responses were lost. */
   async retry(connection: Connection): Promise<void> {
-    await Promise.all([...this.#unacknowledged].map((publication) => publication.inFlight));
-    for (const publication of this.#unacknowledged) {
+    await Promise.all(this.#unacknowledged.values().map((publication) => publication.inFlight));
+    for (const publication of this.#unacknowledged.values()) {
       if (!connection.current) return;
       if (!publication.lost) continue;
       if (publication.login.error || !connection.resumable) {
@@ -128,7 +140,7 @@ export class OnceStream {
 
       publication.resent = true;
       const attempt = this.#send(connection, publication);
-      if (this.blocked) await attempt;
+      if (this.isBlocked) await attempt;
     }
   }
 
@@ -141,26 +153,26 @@ export class OnceStream {
 
   /** Fails the publications that wait for a retry. Call it when all connections are closed. */
   async close(): Promise<void> {
-    for (const publication of this.#unacknowledged) {
+    for (const publication of this.#unacknowledged.values()) {
       await publication.inFlight;
       if (publication.lost) this.#fail(publication, publication.lost);
     }
   }
 
   #send(connection: Connection, publication: Publication): Promise<void> {
-    const options: Dict = {...publication.options, acknowledge: true};
+    const options: Dict = {acknowledge: true, ...publication.options};
     // Other routers would pass these options on to subscribers.
     const isNumbered = connection.resumable && publication.retries;
     const sendsReceipt = isNumbered && !!this.#receipt && this.#connection !== connection;
     if (isNumbered) {
-      publication.sequence ??= ++this.#lastSequence;
-      options.x_once = [this.#name, publication.sequence];
+      publication.sequenceNumber ??= ++this.#lastSequence;
+      options.x_once = [this.#name, publication.sequenceNumber];
       this.#connection = connection;
     }
 
     if (sendsReceipt) {
       options.x_after = this.#receipt;
-      this.blocked = true;
+      this.isBlocked = true;
     }
 
     publication.lost = undefined;
@@ -188,7 +200,7 @@ export class OnceStream {
       if (sendsReceipt && uriOf(e) === invalidArgument && !publication.login.error) {
         this.#receipt = "";
         await this.#send(connection, publication);
-      } else if (e instanceof ConnectionLost && publication.sequence) {
+      } else if (e instanceof ConnectionLost && publication.sequenceNumber) {
         publication.lost = e;
       } else {
         // The node has not read the receipt.
@@ -199,13 +211,13 @@ export class OnceStream {
     }
 
     if (!sendsReceipt) return;
-    this.blocked = false;
+    this.isBlocked = false;
     this.#host.requests.flush();
   }
 
   #remove(publication: Publication): void {
-    if (this.#unacknowledged.delete(publication)) this.#bytes -= publication.bytes;
-    if (this.#latest === publication) this.#latest = undefined;
+    if (this.#unacknowledged.take(publication.serial)) this.#bytes -= publication.bytes;
+    publication.lost = undefined;
   }
 
   #fail(publication: Publication, error: unknown): void {

@@ -239,7 +239,8 @@ export function toWireName(name: string): string {
 /** Returns parsed options as they are sent. Objects are encoded at once. */
 export function toWireOptions(codec: Codec, options: Dict): Dict {
   const wire: Dict = hasUncheckedOptions in options ? {[hasUncheckedOptions]: true} : {};
-  for (const [name, value] of Object.entries(options)) {
+  for (const name of Object.keys(options)) {
+    const value = options[name];
     wire[toWireName(name)] = value && /object|bigint/.test(typeof value) ? new Encoded(codec, value) : value;
   }
   return wire;

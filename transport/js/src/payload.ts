@@ -1,5 +1,6 @@
 // The arguments of requests, results and errors.
 
+import type {Signal} from "./async.ts";
 import {type Codec, Encoded} from "./codec.ts";
 import {detailsKey} from "./details.ts";
 import {messageOf, WampError} from "./errors.ts";
@@ -23,13 +24,16 @@ export class Result {
 
 /** Returns the value of a result: a single argument as it is, and anything more as a Result. */
 export function resultValue(args?: unknown[], kwargs?: Dict): any {
-  const result = new Result(args ?? [], kwargs ?? {});
-  return result.args.length > 1 || Object.keys(result.kwargs).length ? result : result.args[0];
+  const hasMore = (args && args.length > 1) || (kwargs && Object.keys(kwargs).length);
+  return hasMore ? new Result(args ?? [], kwargs ?? {}) : args?.[0];
 }
 
-/** Encodes arguments. It checks their encoded form, because toJSON can change a value's type. */
-export function encodePayload(codec: Codec, args: unknown, kwargs?: unknown): Payload {
-  const encodedArgs = new Encoded(codec, args);
+/**
+ * Encodes arguments. It checks their encoded form, because toJSON can change a value's type. Pass mayShare unless the
+ * result is stored for long.
+ */
+export function encodePayload(codec: Codec, args: unknown, kwargs?: unknown, mayShare?: boolean): Payload {
+  const encodedArgs = new Encoded(codec, args, mayShare);
   if (codec.containerType(encodedArgs.data) !== "array") {
     throw new WampError(invalidArgument, "args must be an array: use [value]");
   }
@@ -37,17 +41,17 @@ export function encodePayload(codec: Codec, args: unknown, kwargs?: unknown): Pa
   const hasKwargs = kwargs && !(Array.isArray(kwargs) && !kwargs.length);
   if (!hasKwargs) return (args as unknown[]).length === 0 ? [] : [encodedArgs];
 
-  const encodedKwargs = new Encoded(codec, kwargs);
+  const encodedKwargs = new Encoded(codec, kwargs, mayShare);
   const isObject = codec.containerType(encodedKwargs.data) === "object";
   if (!isObject) throw new WampError(invalidArgument, "kwargs must be an object: use {name: value}");
   return [encodedArgs, encodedKwargs];
 }
 
 /** Encodes the return value of a handler. */
-export function encodeResult(codec: Codec, value: unknown): Payload {
-  if (!(value instanceof Result)) return value === undefined ? [] : encodePayload(codec, [value]);
+export function encodeResult(codec: Codec, value: unknown, mayShare?: boolean): Payload {
+  if (!(value instanceof Result)) return value === undefined ? [] : encodePayload(codec, [value], undefined, mayShare);
   try {
-    return encodePayload(codec, value.args, value.kwargs);
+    return encodePayload(codec, value.args, value.kwargs, mayShare);
   } catch (e) {
     // This is not a WampError, because the caller's arguments are not at fault.
     throw new TypeError(`invalid Result: ${messageOf(e)}`, {cause: e});
@@ -78,7 +82,7 @@ export function encodeError(codec: Codec, error: unknown): [string, ...Payload] 
 }
 
 /** Applies the option `hideErrors`: returns a handler's error if it is meant for the caller, and otherwise logs it. */
-export function hideError(error: unknown, procedure: string, signal: AbortSignal): unknown {
+export function hideError(error: unknown, procedure: string, signal: Signal): unknown {
   if (signal.aborted && error === signal.reason) return error;
 
   // The caller would take the router's error for a nested request for that of its own call.

@@ -193,7 +193,7 @@ export class Memberships {
       membership.connection = connection;
       membership.id = id;
       if (newState) membership.setState(newState);
-      connection.subscriptions.set(id, (event) => {
+      connection.eventHandlers.set(id, (event) => {
         if (membership.connection === connection) membership.apply(event[4][0]);
       });
     };
@@ -248,7 +248,7 @@ export class Memberships {
 
     this.#memberships.delete(topic);
     this.#host.requests.flush();
-    connection?.subscriptions.delete(id);
+    connection?.eventHandlers.delete(id);
     await connection?.request([Type.Unsubscribe, 0, id]).catch(ignore);
   }
 

@@ -39,7 +39,7 @@ export class Prober {
     globalThis.addEventListener?.("securitypolicyviolation", onViolation);
     try {
       const {status} = await withDeadline({timeout: probeTimeout, signal}, (deadline) =>
-        fetch(target, {method: "HEAD", mode: "no-cors", cache: "no-store", signal: deadline}),
+        fetch(target, {method: "HEAD", mode: "no-cors", cache: "no-store", signal: deadline.signal}),
       );
       // A proxy without nodes responds with 502 or 503. The status is 0 for another origin.
       return status >= 500;

@@ -1,3 +1,4 @@
+import type {Signal} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {checkRequestLimit, WampError} from "./errors.ts";
 import {maxBufferedBytes, unavailable} from "./protocol.ts";
@@ -12,7 +13,7 @@ export interface RunOptions {
   /** A further condition on the connection. */
   isReady?: (connection: Connection) => boolean;
   /** Removes the request from the queue. */
-  signal?: AbortSignal;
+  signal?: Signal;
   /** For a retry: the login of the first attempt. */
   login?: Login;
   /** The size of the request's arguments. */

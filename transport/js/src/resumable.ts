@@ -218,7 +218,7 @@ class RunServer implements RunOwner {
   /** Stores the arguments. The first read starts the handler, so an open that fails or is repeated has no effect. */
   #open(call: IncomingCall, isBound: boolean): void {
     const run = new ServedRun(this, call, isBound);
-    if (this.#unread.refuses(run.caller)) {
+    if (this.#unread.refusesCaller(run.caller)) {
       throw new WampError(unavailable, "too many results are not read yet: read runs to their end");
     }
 

@@ -90,7 +90,7 @@ export class Resumer {
       console.warn(`${connection.url} refuses to resume sessions, so keep has no effect: check the role's deny rules`);
     }
     this.dropPosition();
-    for (const topic of topics) topic.interrupted = true;
+    for (const topic of topics) topic.isInterrupted = true;
     // It withholds kept events while the session watches positions, so the gap lasts until UNSUBSCRIBED.
     if (watchId) await connection.request([Type.Unsubscribe, 0, watchId]).catch(ignore);
     return {};
@@ -105,7 +105,7 @@ export class Resumer {
     const position = this.#position;
     const ids = [];
     for (const topic of topics) {
-      if (!position || topic.subscribed !== connection) topic.interrupted = true;
+      if (!position || topic.subscribed !== connection) topic.isInterrupted = true;
       else if (topic.listeners.size) ids.push(topic.id);
     }
 

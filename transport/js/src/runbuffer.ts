@@ -1,3 +1,4 @@
+import {IdTable} from "./idtable.ts";
 import {type Payload, payloadBytes} from "./payload.ts";
 
 /** Approximates the message around an item, so that tiny items cannot fill the memory. */
@@ -17,7 +18,7 @@ export class RunBuffer {
   confirmed = 0;
 
   #limit: number;
-  #items = new Map<number, Payload>();
+  #items = new IdTable<Payload>();
   #confirmedBytes = 0;
   #unconfirmedBytes = 0;
 
@@ -55,7 +56,7 @@ export class RunBuffer {
       const remaining = this.#confirmedBytes - itemBytes(this.get(this.first));
       if (remaining < this.#limit) break;
       this.#confirmedBytes = remaining;
-      this.#items.delete(this.first);
+      this.#items.take(this.first);
     }
   }
 
@@ -64,7 +65,7 @@ export class RunBuffer {
     while (this.count > Math.max(number, this.confirmed)) {
       this.count--;
       this.#unconfirmedBytes -= itemBytes(this.get(this.count));
-      this.#items.delete(this.count);
+      this.#items.take(this.count);
     }
   }
 }

@@ -154,8 +154,8 @@ export class ServedRun {
     this.#unpause.notify();
   }
 
-  /** Copies an item, and waits while the buffer is full. */
-  async #append(value: unknown): Promise<void> {
+  /** Copies an item. Returns a promise if the handler has to wait. */
+  #append(value: unknown): Promise<void> | void {
     const {host, bufferBytes} = this.#owner;
     const item = encodeResult(host.codec, value);
     const bytes = payloadBytes(item);
@@ -165,7 +165,11 @@ export class ServedRun {
 
     this.#buffer.push(item);
     this.#serveAll();
-    while (this.#buffer.isFull && !this.#end) await this.#unpause.wait();
+    if (this.isPaused) return this.#pause();
+  }
+
+  async #pause(): Promise<void> {
+    while (this.isPaused) await this.#unpause.wait();
   }
 
   #setError(error: unknown): void {

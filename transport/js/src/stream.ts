@@ -6,6 +6,7 @@ import type {Connection} from "./connection.ts";
 import {markAsReceived, uriOf, WampError} from "./errors.ts";
 import {maxWindowBytes, nextWindow} from "./flow.ts";
 import type {Host} from "./host.ts";
+import {IdTable} from "./idtable.ts";
 import {toWireOptions} from "./options.ts";
 import {encodePayload, payloadBytes, resultValue} from "./payload.ts";
 import {
@@ -110,7 +111,7 @@ export class Run implements api.Run {
   #removeSignalListener = ignore;
 
   /** The items that have arrived and are not consumed, by number. */
-  #items = new Map<number, {value: unknown; bytes: number}>();
+  #items = new IdTable<{value: unknown; bytes: number}>();
   #unconsumedBytes = 0;
   #takenBytes = 0;
   /** The time of the latest read, and the bytes that it has received. They give the rate of the run. */
@@ -237,8 +238,7 @@ export class Run implements api.Run {
   }
 
   #takeItem(): unknown {
-    const {value, bytes} = this.#items.get(this.position)!;
-    this.#items.delete(this.position);
+    const {value, bytes} = this.#items.take(this.position)!;
     this.position++;
     this.#unconsumedBytes -= bytes;
     this.#takenBytes += bytes;

@@ -13,7 +13,7 @@ export class UnreadEnds<Run extends {caller: string | undefined}> {
   /** Counts at most maxCallerBytes of each caller, so that one caller cannot reach the limit of all. */
   #totalBytes = 0;
 
-  refuses(caller: string | undefined): boolean {
+  refusesCaller(caller: string | undefined): boolean {
     return (this.#bytesByCaller.get(caller) ?? 0) > maxCallerBytes || this.#totalBytes > maxTotalBytes;
   }
 

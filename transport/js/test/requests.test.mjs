@@ -425,7 +425,7 @@ test("the data that a WebSocket library gets is not changed by later messages", 
   const values = Array.from({length: 100}, (_, i) => new Uint8Array(30 * i).fill(i));
   assert.deepEqual(await Promise.all(values.map((value) => session.call(uri, [value]))), values);
 
-  assert.ok(sent.length >= 2 * values.length);
+  assert.ok(sent.reduce((bytes, [data]) => bytes + data.length, 0) > 2 * Buffer.concat(values).length);
   for (const [data, copy] of sent) assert.deepEqual(data, copy);
 });
 

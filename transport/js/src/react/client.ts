@@ -47,6 +47,10 @@ export class Client implements SessionOwner {
     return () => void this.#statusListeners.delete(listener);
   };
 
+  notify(): void {
+    for (const listener of Array.from(this.#statusListeners)) listener();
+  }
+
   session(): HostedSession {
     if (this.existingSession) return this.existingSession;
 
@@ -116,6 +120,7 @@ export class Client implements SessionOwner {
   }
 
   #onstatus(status: Status): void {
+    const isAboutTopics = status.state === this.status.state && (status.topic ?? status.gaps?.length);
     this.status = status;
     if (status.error?.uri === "kleeblatt.error.user_changed") {
       this.status = notConnected;
@@ -124,7 +129,9 @@ export class Client implements SessionOwner {
       this.#onuserchange();
     }
 
-    for (const listener of Array.from(this.#statusListeners)) listener();
+    // Each row of a list can have a refusal or a gap of its own, and their parent may show the status.
+    if (isAboutTopics) this.stores.notifySoon(this);
+    else this.notify();
     callApplication(this.props.onstatus, status);
   }
 }

@@ -13,6 +13,15 @@ export function emptyViews<Data>(data: Data) {
   };
 }
 
+/** Calls a function whenever the obstacles of the feed's topic may have changed, until the feed ends. */
+export function watchObstacles({obstacles}: Host, feed: Feed<any, any, any>, onchange: () => void): void {
+  const watcher = (topic?: string) => {
+    if (!topic || topic === feed.store.topic) onchange();
+  };
+  obstacles.watchers.add(watcher);
+  onAbort(feed.signal, () => obstacles.watchers.delete(watcher));
+}
+
 /**
  * Shows the result of `find` as the view's error whenever the session's obstacles change, or the
  * returned function is called.
@@ -25,8 +34,7 @@ export function showObstacles(host: Host, feed: Feed<any, any, any>, find: () =>
     shown = error;
   };
 
-  host.obstacles.watchers.add(show);
-  onAbort(feed.signal, () => host.obstacles.watchers.delete(show));
+  watchObstacles(host, feed, show);
   show();
   return show;
 }

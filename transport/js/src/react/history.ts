@@ -3,7 +3,7 @@ import type {Event, Gap, Session, Subscription} from "../../kleeblatt.js";
 import {deferred, onAbort, Timers} from "../async.ts";
 import {hostKey} from "../host.ts";
 import {defaultSpread, Disruptions} from "../sync/disruptions.ts";
-import {emptyViews, untilRefused} from "./follow.ts";
+import {emptyViews, untilRefused, watchObstacles} from "./follow.ts";
 import type {Feed, Source} from "./store.ts";
 
 /** The most events that the history of a topic can hold. */
@@ -96,11 +96,8 @@ export const history: Source<HistoryView<any>, Props> = {
     const disruptions = new Disruptions(spread);
 
     const onobstacle = () => disruptions.setObstacle(performance.now(), obstacles.find(feed.props.topic, true));
-    obstacles.watchers.add(onobstacle);
-    onAbort(feed.signal, () => {
-      timers.stop();
-      obstacles.watchers.delete(onobstacle);
-    });
+    watchObstacles(session[hostKey], feed, onobstacle);
+    onAbort(feed.signal, () => timers.stop());
 
     let previous: Reading | undefined;
     let failures = 0;

@@ -4,6 +4,7 @@ import {isNotAuthorized} from "../sync/refusals.ts";
 import {type AnyStore, type BaseView, type Reader, Store, type StoreOwner} from "./store.ts";
 
 type AnyReader = Reader<any, any, any>;
+type Notifiable = Pick<AnyStore, "notify">;
 
 const maxRetryDelay = 10_000;
 const maxEndedTopics = 1024;
@@ -25,13 +26,14 @@ export class Stores implements StoreOwner {
   readonly session: () => HostedSession;
 
   #stores = new Map<string, AnyStore>();
+  #storesByTopic = new Map<string | undefined, Set<AnyStore>>();
   #ends = new Map<string | undefined, End>();
   #acceptsSeeds: boolean;
   /** Set when the session is closed for good. It is applied to each store instead of starting it. */
   #finish?: (store: AnyStore) => void;
   #hasEnded = false;
-  /** The stores whose hooks the pending timer will notify. */
-  #changed = new Set<AnyStore>();
+  /** The pending timer will notify their hooks. */
+  #changed = new Set<Notifiable>();
 
   constructor(session: () => HostedSession, acceptsSeeds: boolean) {
     this.session = session;
@@ -107,7 +109,7 @@ export class Stores implements StoreOwner {
    * A browser delivers each message in a task of its own. React renders after each task that has changed a store, and
    * visits all siblings of the component, so the rows of a long list must share their renders.
    */
-  notifySoon(store: AnyStore): void {
+  notifySoon(store: Notifiable): void {
     if (this.#stores.size <= maxUnbatchedStores) return store.notify();
 
     if (!this.#changed.size) setTimeout(() => this.#notifyChanged(), batchTime);
@@ -158,7 +160,7 @@ export class Stores implements StoreOwner {
   }
 
   #siblingsOf(store: AnyStore): AnyStore[] {
-    return [...this.#stores.values()].filter((other) => other !== store && other.topic === store.topic);
+    return [...(this.#storesByTopic.get(store.topic) ?? [])].filter((other) => other !== store);
   }
 
   /** Ignores a store that is about to be released, so that a hook that returns to an earlier key starts over. */
@@ -168,9 +170,22 @@ export class Stores implements StoreOwner {
   }
 
   #storeOf(reader: AnyReader): AnyStore {
-    const store = this.#find(reader) ?? new Store(this, reader);
+    const found = this.#find(reader);
+    if (found) return found;
+
+    this.#forget(reader);
+    const store = new Store(this, reader);
+    const siblings = this.#storesByTopic.get(reader.topic) ?? new Set();
     this.#stores.set(reader.id, store);
+    this.#storesByTopic.set(reader.topic, siblings.add(store));
     return store;
+  }
+
+  #forget({id, topic}: AnyReader | AnyStore): void {
+    const siblings = this.#storesByTopic.get(topic);
+    siblings?.delete(this.#stores.get(id)!);
+    if (!siblings?.size) this.#storesByTopic.delete(topic);
+    this.#stores.delete(id);
   }
 
   #start(store: AnyStore): void {
@@ -182,7 +197,7 @@ export class Stores implements StoreOwner {
     // StrictMode, and a component that replaces another, add a reader again at once.
     queueMicrotask(() => {
       if (store.visible.size) return;
-      if (!store.mounted.size && this.#stores.get(store.id) === store) this.#stores.delete(store.id);
+      if (!store.mounted.size && this.#stores.get(store.id) === store) this.#forget(store);
       store.pause();
     });
   }

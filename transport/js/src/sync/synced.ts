@@ -40,7 +40,7 @@ export class Synced<State> implements api.Synced<State> {
     this.#config = config;
 
     host.watchers.add(this.#onstatus);
-    host.obstacles.watchers.add(this.#poll);
+    host.obstacles.watchers.add(this.#onobstacle);
     this.#forgetSignal = onAbort(config.signal, this.close);
     if (!config.signal?.aborted) this.#start();
   }
@@ -62,9 +62,14 @@ export class Synced<State> implements api.Synced<State> {
 
   #poll = (): void => this.#step(ignore);
 
-  #onstatus = ({error}: Status): void => {
+  #onobstacle = (topic?: string): void => {
+    if (!topic || topic === this.#topic) this.#poll();
+  };
+
+  #onstatus = ({error, topic}: Status): void => {
     if (error?.uri !== "kleeblatt.error.user_changed") {
-      this.#poll();
+      // The refusal of a topic changes nothing for the others, and a whole list may be refused.
+      if (topic === undefined) this.#poll();
       return;
     }
     this.#stop();
@@ -214,7 +219,7 @@ export class Synced<State> implements api.Synced<State> {
 
   #end(error?: Error): void {
     this.#host.watchers.delete(this.#onstatus);
-    this.#host.obstacles.watchers.delete(this.#poll);
+    this.#host.obstacles.watchers.delete(this.#onobstacle);
     this.#forgetSignal();
     this.#stop();
     this.#show({status: "ended", state: undefined, error});

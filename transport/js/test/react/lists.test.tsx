@@ -1,5 +1,5 @@
 import {render} from "@testing-library/react";
-import {KleeblattProvider, useEvents, useHistory, useLatest, usePresence, useSync} from "kleeblatt/react";
+import {KleeblattProvider, useEvents, useHistory, useLatest, usePresence, useStatus, useSync} from "kleeblatt/react";
 import {Profiler} from "react";
 import {describe, expect, onTestFinished, test, vi} from "vitest";
 import {createApp, h} from "vue";
@@ -12,9 +12,15 @@ useNode();
 const nextTask = () => new Promise((resolve) => setImmediate(resolve));
 const topicsOf = (count: number, prefix = uniqueUri()) => Array.from({length: count}, (_, i) => `${prefix}.${i}`);
 
-/** Makes the client get each message in a task of its own, as in a browser. */
+/** Makes the client get each message in a task of its own, as in a browser without batches. Returns its sockets. */
 function deliverInSeparateTasks() {
+  const sockets: WebSocket[] = [];
   class BrowserSocket extends WebSocket {
+    constructor(url: string) {
+      super(url, "wamp.2.msgpack");
+      sockets.push(this);
+    }
+
     override set onmessage(handler: ((event: MessageEvent) => void) | null) {
       super.onmessage = handler && ((event) => setImmediate(handler, event));
     }
@@ -22,6 +28,7 @@ function deliverInSeparateTasks() {
 
   vi.stubGlobal("WebSocket", BrowserSocket);
   onTestFinished(() => void vi.unstubAllGlobals());
+  return sockets;
 }
 
 /** Renders a row for each topic, which shows a "+" while its hook returns true. */
@@ -60,6 +67,51 @@ describe("a long list", {timeout: 120_000}, () => {
 
     await expect.poll(list.shown, {timeout: 100_000, interval: 200}).toBe(count);
     expect(list.renders()).toBeLessThanOrEqual(100);
+  });
+
+  const refusedLists: [string, (topic: string) => {status: string}][] = [
+    ["useLatest", (topic) => useLatest(topic)],
+    ["useSync", (topic) => useSync(topic, {load})],
+    ["useEvents", (topic) => useEvents(topic, () => {})],
+    ["useHistory", (topic) => useHistory(topic)],
+    ["usePresence", (topic) => usePresence(topic)],
+  ];
+
+  test.each(refusedLists)("of %s that is refused renders at most 100 times", async (_, useRow) => {
+    const topics = topicsOf(500, "private");
+    deliverInSeparateTasks();
+
+    const list = renderList(topics, (topic) => useRow(topic).status === "ended");
+
+    await expect.poll(list.shown, {timeout: 100_000, interval: 200}).toBe(topics.length);
+    expect(list.renders()).toBeLessThanOrEqual(100);
+  });
+
+  test("below a component that shows the status renders at most 100 times if it loses its access", async () => {
+    let rooms = Array.from({length: 300}, (_, i) => `${i}`);
+    const topics = topicsOf(rooms.length, "private");
+    const Row = ({topic}: {topic: string}) => <li>{useSync(topic, {load}).status}</li>;
+    const List = vi.fn(() => (
+      <ul title={useStatus().text}>
+        {topics.map((topic) => (
+          <Row key={topic} topic={topic} />
+        ))}
+      </ul>
+    ));
+    const sockets = deliverInSeparateTasks();
+    const {container} = render(
+      <KleeblattProvider urls={[cluster.url]} auth={{ticket: () => tokenFor("eve", rooms)}}>
+        <List />
+      </KleeblattProvider>,
+      {reactStrictMode: false},
+    );
+    await eventually(() => container.textContent).toBe("live".repeat(topics.length));
+
+    rooms = [];
+    sockets.at(-1)!.close();
+
+    await eventually(() => container.textContent).toBe("ended".repeat(topics.length));
+    expect(List.mock.calls.length).toBeLessThanOrEqual(100);
   });
 
   test("in Vue renders only the rows that change", async () => {
