@@ -1,65 +1,60 @@
 package main
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"kleeblatt/chaos/eval/report"
 )
 
-const reportUsage = `usage: kleeblatt-chaos report [--FLAG VALUE]… DIR
+const reportUsage = `usage: kleeblatt-chaos report DIR
 
-Generates tables and charts from the raw results in DIR, as an HTML report and a Markdown report. The chart and
-the page with all figures are written next to the Markdown report.
-
+Reports on all raw results in DIR, also those of earlier evaluate commands. It prints the main figures, and writes
+the report, the CSV file and the charts into DIR.
 `
 
-// makeReport generates the HTML and Markdown reports.
 func makeReport(args []string, out, stderr io.Writer) error {
-	var htmlPath, markdownPath string
 	flags := flag.NewFlagSet("report", flag.ContinueOnError)
-	flags.StringVar(&htmlPath, "page", "", "`FILE` for the HTML report (default DIR/report.html)")
-	flags.StringVar(&markdownPath, "text", "", "`FILE` for the Markdown report (default DIR/"+report.TextFile+")")
 	if err := parseFlags(flags, args, reportUsage, out, stderr); err != nil {
 		return err
 	}
 	if flags.NArg() != 1 {
-		return usageError("report requires exactly one directory, after any flags")
+		return usageError("report requires exactly one directory")
 	}
-	return writeReport(flags.Arg(0), htmlPath, markdownPath, out)
-}
 
-func writeReport(dir, htmlPath, markdownPath string, out io.Writer) error {
-	if htmlPath == "" {
-		htmlPath = filepath.Join(dir, "report.html")
-	}
-	if markdownPath == "" {
-		markdownPath = filepath.Join(dir, report.TextFile)
-	}
-	results, err := report.Load(dir)
+	book, err := report.Load(flags.Arg(0))
 	if err != nil {
 		return err
 	}
-	var b bytes.Buffer
-	if err := results.HTML(&b); err != nil {
+	return writeReport(book, flags.Arg(0), out)
+}
+
+// writeReport prints the main figures, and writes the report's files into dir.
+func writeReport(book *report.Book, dir string, out io.Writer) error {
+	files, err := book.Files()
+	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(htmlPath, b.Bytes(), 0o644); err != nil {
+	if err := book.Print(out); err != nil {
 		return err
 	}
-	for name, content := range results.Files() {
-		path := filepath.Join(filepath.Dir(markdownPath), name)
-		if name == report.TextFile {
-			path = markdownPath
-		}
-		if err := os.WriteFile(path, content, 0o644); err != nil {
+
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+
+	fmt.Fprintln(out)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, files[name], 0o644); err != nil {
 			return err
 		}
+		fmt.Fprintln(out, path)
 	}
-	_, err = fmt.Fprintf(out, "%s\n%s\n", htmlPath, markdownPath)
-	return err
+	return nil
 }

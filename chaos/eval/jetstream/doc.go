@@ -1,6 +1,6 @@
 // Jetstream compares kleeblatt's recovery with NATS JetStream, under steady loads and through
 // faults. It is a program of its own, so that no released binary links the NATS client. Run it with
-// "make evaluate-jetstream".
+// "go run ./chaos/eval/jetstream".
 //
 // Each run starts a cluster of one system in their own network namespaces, and drives them with
 // that system's official Go client over WebSocket. The scenes see both systems through one

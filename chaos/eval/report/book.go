@@ -22,22 +22,28 @@ type Chapter struct {
 	Tables []*Table
 }
 
-// Table holds the results of a scenario for one run length and cluster size.
+// Conditions are what the runs of a table have in common. Runs that differ in one of them are never
+// pooled.
+type Conditions struct {
+	scenario.Parameters
+	Commit  string
+	Machine raw.Machine
+}
+
+// Table holds the results of a scenario under the same conditions.
 type Table struct {
-	Spec   *scenario.Spec
-	Length string
-	Nodes  int
-	Cells  []*Cell // in the scenario's order of systems
+	Spec *scenario.Spec
+	Conditions
+	Cells []*Cell // in the scenario's order of systems
 }
 
 // Cell holds the valid runs of one system in a table.
 type Cell struct {
 	System string
-	Nodes  int
 	Runs   []*raw.Run
 }
 
-// Value summarizes one figure over the runs of a cell.
+// Value summarizes one figure over the runs of a cell. Runs is 0 if none has it.
 type Value struct {
 	System, Name, Unit  string
 	Median, Least, Most float64
@@ -63,7 +69,7 @@ func Bind(runs []*raw.Run) *Book {
 	for _, s := range scenario.All {
 		c := &Chapter{Spec: s}
 		for _, r := range runs {
-			if r.Header.Scenario == s.ID {
+			if r.Header.Scenario == s.Name {
 				if r.Counts() {
 					c.add(withLoopBound(r))
 				} else {
@@ -79,62 +85,33 @@ func Bind(runs []*raw.Run) *Book {
 	return b
 }
 
-// add puts a run into its cell. Single-node systems are placed next to the
-// clusters later, by order.
+// add puts a run into its cell.
 func (c *Chapter) add(r *raw.Run) {
 	h := &r.Header
-	i := slices.IndexFunc(c.Tables, func(t *Table) bool { return t.Length == h.Length && t.Nodes == h.Nodes })
+	conditions := Conditions{scenario.ParametersOf(h), h.Commit, h.Machine}
+	i := slices.IndexFunc(c.Tables, func(t *Table) bool { return t.Conditions == conditions })
 	if i < 0 {
 		i = len(c.Tables)
-		c.Tables = append(c.Tables, &Table{Spec: c.Spec, Length: h.Length, Nodes: h.Nodes})
+		c.Tables = append(c.Tables, &Table{Spec: c.Spec, Conditions: conditions})
 	}
+
 	t := c.Tables[i]
-	j := slices.IndexFunc(t.Cells, func(x *Cell) bool { return x.System == h.System })
-	if j < 0 {
-		j = len(t.Cells)
-		t.Cells = append(t.Cells, &Cell{System: h.System, Nodes: h.Nodes})
+	if t.Cell(h.System) == nil {
+		t.Cells = append(t.Cells, &Cell{System: h.System})
 	}
-	t.Cells[j].Runs = append(t.Cells[j].Runs, r)
+	cell := t.Cell(h.System)
+	cell.Runs = append(cell.Runs, r)
 }
 
-// order sorts the tables, full runs first, and adds the single-node systems to
-// the cluster tables of the same run length.
+// order sorts the tables by their parameters, and their cells by system.
 func (c *Chapter) order() {
-	slices.SortFunc(c.Tables, func(a, b *Table) int {
-		return cmp.Or(cmp.Compare(a.Length, b.Length), cmp.Compare(a.Nodes, b.Nodes))
+	slices.SortStableFunc(c.Tables, func(a, b *Table) int {
+		return cmp.Or(cmp.Compare(a.Nodes, b.Nodes), cmp.Compare(a.Split, b.Split),
+			cmp.Compare(a.Delay, b.Delay), cmp.Compare(a.Duration, b.Duration))
 	})
 	for _, t := range c.Tables {
-		for _, o := range c.Tables {
-			if o.Length != t.Length || o.Nodes == t.Nodes || t.Nodes == 1 {
-				continue
-			}
-			for _, x := range o.Cells {
-				if o.Nodes == 1 && scenario.Alone(x.System) {
-					t.Cells = append(t.Cells, x)
-				}
-			}
-		}
+		slices.SortStableFunc(t.Cells, func(a, b *Cell) int { return rank(c.Spec, a.System) - rank(c.Spec, b.System) })
 	}
-	c.Tables = slices.DeleteFunc(c.Tables, func(t *Table) bool {
-		return t.Nodes == 1 && slices.ContainsFunc(c.Tables, func(o *Table) bool {
-			return o.Length == t.Length && o.Nodes > 1 && o.hasAll(t)
-		})
-	})
-	for _, t := range c.Tables {
-		slices.SortStableFunc(t.Cells, func(a, b *Cell) int {
-			return cmp.Compare(rank(c.Spec, a.System), rank(c.Spec, b.System))
-		})
-	}
-}
-
-func (t *Table) has(system string) bool {
-	return slices.ContainsFunc(t.Cells, func(x *Cell) bool { return x.System == system })
-}
-
-// hasAll reports whether t contains all cells of o. It compares cells and not
-// system names, because a system may have run with different cluster sizes.
-func (t *Table) hasAll(o *Table) bool {
-	return !slices.ContainsFunc(o.Cells, func(x *Cell) bool { return !slices.Contains(t.Cells, x) })
 }
 
 // rank returns a system's column position. User-defined systems come last.

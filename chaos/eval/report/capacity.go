@@ -6,7 +6,7 @@ import (
 	"kleeblatt/chaos/lab/raw"
 )
 
-// The figures of capacityScenario. A run records all of them except loopBound.
+// The figures of the scenario churn. A run records all of them except loopBound.
 const (
 	loopBound    = "bound from the busiest loop of any node"
 	measuredRate = "sessions per second"
@@ -39,14 +39,4 @@ func withLoopBound(run *raw.Run) *raw.Run {
 	extended := *run
 	extended.Rows = append(slices.Clone(run.Rows), bound)
 	return &extended
-}
-
-// capacity returns a sheet with the measured rate for each cluster size.
-func (b *Book) capacity() *Sheet {
-	var items []item
-	for _, t := range b.tables(capacityScenario) {
-		items = append(items,
-			item{label: plural(t.Nodes, "node"), id: capacityScenario, figure: measuredRate, nodes: t.Nodes})
-	}
-	return b.sheet("sessions per second, all nodes on one CPU", items)
 }

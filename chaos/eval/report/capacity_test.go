@@ -8,7 +8,7 @@ import (
 
 func TestLoopBoundUsesBusiestLoopOfAnyNode(t *testing.T) {
 	run := &raw.Run{
-		Header: raw.Header{Scenario: capacityScenario, System: "raft-etcd-1s", Nodes: 2, Length: raw.Full},
+		Header: raw.Header{Scenario: "churn", System: "raft-etcd-1s", Nodes: 2},
 		Done:   true,
 		Rows: []raw.Row{
 			{Kind: raw.Point, Name: "CPU time in the window, by node", X: 1, Value: 3},

@@ -14,53 +14,26 @@ const (
 	// The sizes of the chart of owners.
 	callLaneHeight = 16.0
 	systemGap      = 10.0
-	callLabelWidth = 170.0
+	callLabelWidth = 205.0
+	// seriesColours is the number of series classes in chartStyle.
+	seriesColours = 6
 )
 
 // standalone is the attribute that an SVG needs outside of a page.
 const standalone = ` xmlns="http://www.w3.org/2000/svg"`
 
 // chartStyle is the CSS of a standalone chart.
-const chartStyle = `text{font:12px system-ui,sans-serif;fill:#1d2522}.title{font-size:15px;font-weight:600}.tick,.axis{fill:#5d6964}` +
-	`.grid{stroke:#e2e0d8}.range{stroke:#1d2522}.mark{stroke:#1d2522;stroke-dasharray:3 3}` +
-	`.series0{fill:#14804a}.series1{fill:#2b62d0}.series2{fill:#d9822b}.series3{fill:#a13fb5}.series4{fill:#8b9590}.failed{fill:#d5d3ca}`
-
-// Chart returns the owners of a procedure through a partition as an SVG file. If that scenario was
-// not selected, it returns the first plot.
-func (b *Book) Chart() string {
-	if chart := b.ownersChart(); chart != "" {
-		return chart
-	}
-	if b.lacksOwners() {
-		return chartFile("No chart, because the partition was not measured", nil, 0, "")
-	}
-	for _, c := range b.Chapters {
-		plots := c.sweeps()
-		for _, t := range c.Tables {
-			plots = append(plots, t.plots()...)
-		}
-		if len(plots) > 0 {
-			return plotFile(plots[0])
-		}
-	}
-	return chartFile("These results have no chart", nil, 0, "")
-}
-
-// plotFile returns a plot as an SVG file.
-func plotFile(p *Plot) string {
-	const colours = 5
-	for i := range p.Lines {
-		p.Lines[i].Class = fmt.Sprint("series", i%colours)
-	}
-	svg := p.SVG()
-	return chartFile(p.Title, p.Lines, p.height(), strings.TrimSuffix(svg[strings.IndexByte(svg, '>')+1:], "</svg>"))
-}
+const chartStyle = `text{font:12px system-ui,sans-serif;fill:#1d2522}.title{font-size:15px;font-weight:600}` +
+	`.panel{font-weight:600}.tick,.axis{fill:#5d6964}.grid{stroke:#e2e0d8}.mark{stroke:#1d2522;stroke-dasharray:3 3}` +
+	`rect[class],circle{fill:currentColor}.range,.line{stroke:currentColor;fill:none}.line{stroke-width:2}` +
+	`.series0{color:#14804a}.series1{color:#2b62d0}.series2{color:#d9822b}.series3{color:#a13fb5}` +
+	`.series4{color:#6b7570}.series5{color:#d3304a}.failed{color:#d5d3ca}`
 
 // chartFile puts a title and a legend above the body of a chart.
-func chartFile(title string, legend []Line, height float64, body string) string {
+func chartFile(title string, legend []Line, width, height float64, body string) string {
 	s := &strings.Builder{}
 	fmt.Fprintf(s, `<svg%s viewBox="0 0 %g %g" role="img"><style>%s</style>`,
-		standalone, plotWidth, headerHeight+height, chartStyle)
+		standalone, width, headerHeight+height, chartStyle)
 	s.WriteString(`<rect width="100%" height="100%" rx="8" fill="#fff"/>`)
 	text(s, "title", 14, 22, "start", title)
 	x := 14.0
@@ -81,13 +54,17 @@ var callOutcomes = []Line{
 }
 
 // ownersChart shows which callee answered each call on both sides of a partition, in the first run
-// of each system. It returns "" without that scenario.
-func (b *Book) ownersChart() string {
-	tables := b.tables(ownerScenario)
-	if len(tables) == 0 {
-		return ""
+// of each system.
+func (t *Table) ownersChart() string {
+	cells := t.Cells
+	sides := t.Split.Sizes()
+	label := func(side int) string {
+		if 2*sides[side] > t.Nodes {
+			return "majority"
+		}
+		return "minority"
 	}
-	cells := tables[0].Cells
+
 	// seconds since the cut
 	from := 0.0
 	to := 1.0
@@ -106,10 +83,10 @@ func (b *Book) ownersChart() string {
 	y := 6.0
 	for _, c := range cells {
 		run := c.Runs[0]
-		at := func(t float64) float64 { return x(t - cutTime(run)) }
+		at := func(seconds float64) float64 { return x(seconds - cutTime(run)) }
 		text(s, "name", 14, y+callLaneHeight+3, "start", c.System)
-		callLane(s, run, "owner side: call", "minority", y, at)
-		callLane(s, run, "other side: call", "majority", y+callLaneHeight, at)
+		callLane(s, run, "owner side: call", label(0), y, at)
+		callLane(s, run, "other side: call", label(1), y+callLaneHeight, at)
 		for _, t := range faults(run) {
 			fmt.Fprintf(s, `<line class="mark" x1="%.1f" x2="%.1f" y1="%g" y2="%g"/>`,
 				at(t), at(t), y-3, y+2*callLaneHeight+1)
@@ -120,8 +97,9 @@ func (b *Book) ownersChart() string {
 		text(s, "tick", x(t), y+8, "middle", Number(t))
 	}
 	text(s, "axis", x((from+to)/2), y+26, "middle", "seconds since the partition began (dashed: its start and end)")
-	title := fmt.Sprintf("Which callee answers on each side of a partition (seed %d)", cells[0].Runs[0].Header.Seed)
-	return chartFile(title, callOutcomes, y+36, s.String())
+	title := fmt.Sprintf("Which callee answers on each side of a %s split (seed %d)",
+		t.Split, cells[0].Runs[0].Header.Seed)
+	return chartFile(title, callOutcomes, plotWidth, y+36, s.String())
 }
 
 // cutTime returns the time of a run's first fault.

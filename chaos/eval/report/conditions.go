@@ -3,13 +3,18 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"kleeblatt/chaos/eval/scenario"
 	"kleeblatt/chaos/lab/raw"
 )
+
+// section is a table with a title, and the name of its block in the manual.
+type section struct {
+	Block, Title string
+	Sheet        *Sheet
+}
 
 // conditions returns the tables that describe the runs.
 func (b *Book) conditions() []section {
@@ -25,40 +30,35 @@ func (b *Book) runs() (runs []*raw.Run) {
 	for _, c := range b.Chapters {
 		for _, t := range c.Tables {
 			for _, x := range t.Cells {
-				// a single node's cell is in several tables
-				if x.Nodes == t.Nodes || !slices.Contains(runs, x.Runs[0]) {
-					runs = append(runs, x.Runs...)
-				}
+				runs = append(runs, x.Runs...)
 			}
 		}
 	}
 	return runs
 }
 
-// environment lists the commits, dates and machines.
+// environment lists the commits, dates and machines, each with its scenarios.
 func (b *Book) environment() *Sheet {
-	runs := b.runs()
-	distinct := func(describe func(*raw.Header) string) string {
-		seen := map[string]bool{}
-		for _, r := range runs {
-			seen[describe(&r.Header)] = true
-		}
-		return strings.Join(slices.Sorted(maps.Keys(seen)), "; ")
+	type origin struct{ commit, date, machine string }
+	var order []origin
+	scenarios := map[origin][]string{}
+	for _, r := range b.runs() {
+		h := &r.Header
+		o := origin{h.Commit, h.Began.Format("2 January 2006"), describe(h.Machine)}
+		order = append(order, o)
+		scenarios[o] = append(scenarios[o], h.Scenario)
 	}
-	cpus := 0 // a pinned run sees fewer
-	for _, r := range runs {
-		cpus = max(cpus, r.Header.Machine.Processors)
+
+	s := &Sheet{Head: []string{"commit", "date", "machine", "valid runs", "scenarios"}}
+	for _, o := range distinct(order) {
+		s.Rows = append(s.Rows, texts(o.commit, o.date, o.machine, len(scenarios[o]),
+			strings.Join(distinct(scenarios[o]), ", ")))
 	}
-	return &Sheet{Head: []string{"commit", "date", "machine", "valid runs", "invalid runs"}, Rows: [][]string{{
-		distinct(func(h *raw.Header) string { return h.Commit }),
-		distinct(func(h *raw.Header) string { return h.Began.Format("2 January 2006") }),
-		distinct(func(h *raw.Header) string {
-			return fmt.Sprintf("%s (%s), Linux %s, %s",
-				plural(cpus, "CPU"), h.Machine.Model, h.Machine.Kernel, h.Machine.Go)
-		}),
-		fmt.Sprint(len(runs)),
-		fmt.Sprint(len(b.invalidRuns().Rows)),
-	}}}
+	return s
+}
+
+func describe(m raw.Machine) string {
+	return fmt.Sprintf("%s (%s), Linux %s, %s", plural(m.Processors, "CPU"), m.Model, m.Kernel, m.Go)
 }
 
 // systems lists each system with the version that its program reports.
@@ -77,14 +77,14 @@ var oneCell = strings.NewReplacer("\n", " ", "|", "/")
 
 // invalidRuns lists the runs that have failed.
 func (b *Book) invalidRuns() *Sheet {
-	s := &Sheet{Head: []string{"scenario", "system", "nodes", "seed", "reason"}}
+	s := &Sheet{Head: []string{"scenario", "system", "parameters", "seed", "reason"}}
 	for _, r := range b.Void {
 		if strings.HasPrefix(r.Void, scenario.Skipped) {
 			continue
 		}
 		h := &r.Header
 		s.Rows = append(s.Rows, []string{
-			h.Scenario, "`" + h.System + "`", fmt.Sprint(h.Nodes), fmt.Sprint(h.Seed),
+			h.Scenario, "`" + h.System + "`", scenario.ParametersOf(h).String(), fmt.Sprint(h.Seed),
 			oneCell.Replace(cmp.Or(r.Void, "interrupted")),
 		})
 	}

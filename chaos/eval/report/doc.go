@@ -3,19 +3,16 @@
 //
 // This package is not a public API, so its names can change in any release.
 //
-//	raw files ─▶ Load ─▶ Book: cells (scenario × length × nodes × system), each with its runs
-//	                        ├─▶ Markdown: the main tables
-//	                        ├─▶ Chart: the main chart
-//	                        ├─▶ Figures: all tables (median, minimum and maximum)
-//	                        └─▶ HTML: all of the above with plots, in one self-contained page
+//	raw files ─▶ Load ─▶ Book: cells (scenario × conditions × system), each with its runs
+//	                        ├─▶ Print: the main figures, for a terminal
+//	                        ├─▶ Files: the same with charts as Markdown, and all figures as CSV and HTML
+//	                        └─▶ WritePages: the generated blocks and charts of the manual
 //
 // The package measures nothing. Every number is in a raw file, or is the median, minimum or maximum
 // of such numbers, except for the bound from the busiest loop, which is the quotient of two.
 // Invalid runs are listed but not used. The same input always produces the same bytes.
 //
 // docs/internals/evaluation.md and this directory's evaluation-figures.md are written by hand,
-// around generated blocks. TestPagesMatchResults checks the blocks and charts against the raw
-// results in testdata, and updates them with -rewrite.
-//
-// Imports: chaos/lab/raw, chaos/eval/scenario (titles), the standard library.
+// around generated blocks. [Publish] stores raw results in testdata, and TestPagesMatchResults
+// checks the blocks and charts against them. -rewrite updates the pages.
 package report

@@ -4,30 +4,21 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"kleeblatt/chaos/eval/scenario"
 )
 
 // table returns a sheet with a row for each figure and a column for each
 // system.
 func (t *Table) table() *Sheet {
-	s := &Sheet{Head: []string{""}}
+	var systems []string
 	for _, c := range t.Cells {
-		s.Head = append(s.Head, c.label())
+		systems = append(systems, c.System)
 	}
+
+	s := &Sheet{Head: append([]string{""}, systems...)}
 	for _, name := range t.Names() {
-		if t.quiet(name) {
-			continue
+		if values, _ := t.values(systems, name); !t.quiet(name) {
+			s.Rows = append(s.Rows, row(displayName(name), values))
 		}
-		var values []Value
-		for _, c := range t.Cells {
-			v, ok := c.Value(name)
-			if !ok {
-				v.Of = -1
-			}
-			values = append(values, v)
-		}
-		s.Rows = append(s.Rows, row(displayName(name), values))
 	}
 	return s
 }
@@ -35,11 +26,11 @@ func (t *Table) table() *Sheet {
 // row formats values in one common unit, which the smallest of them determines.
 func row(name string, values []Value) []string {
 	large := !slices.ContainsFunc(values, func(v Value) bool {
-		return v.Of >= 0 && (v.Unit != "bytes" || v.Least < million)
+		return v.Runs > 0 && (v.Unit != "bytes" || v.Least < million)
 	})
 	cells := []string{name}
 	for _, v := range values {
-		if v.Of < 0 {
+		if v.Runs == 0 {
 			cells = append(cells, absent)
 			continue
 		}
@@ -58,7 +49,7 @@ func row(name string, values []Value) []string {
 // informative.
 func (t *Table) quiet(name string) bool {
 	switch name {
-	case scenario.Idle, "cold start: all ready":
+	case "cold start: all ready":
 		return true
 	case "a node ended by itself":
 		return !slices.ContainsFunc(t.Cells, func(c *Cell) bool {
@@ -67,24 +58,4 @@ func (t *Table) quiet(name string) bool {
 		})
 	}
 	return false
-}
-
-// heading describes the table's cluster size, number of runs and duration.
-func (t *Table) heading() string {
-	least := 0
-	most := 0
-	var seconds float64
-	for i, c := range t.Cells {
-		n := len(c.Runs)
-		if i == 0 || n < least {
-			least = n
-		}
-		most = max(most, n)
-		seconds = c.Runs[0].Header.Seconds
-	}
-	runs := plural(most, "run")
-	if least != most {
-		runs = fmt.Sprintf("%d to %s", least, runs)
-	}
-	return fmt.Sprintf("%s, %s of %s s (%s length)", plural(t.Nodes, "node"), runs, Number(seconds), t.Length)
 }

@@ -14,7 +14,8 @@ var pageText string
 var (
 	pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 		"svg": func(p *Plot) template.HTML { return template.HTML(p.SVG()) }, "words": words,
-		"plots": (*Table).plots, "sweeps": (*Chapter).sweeps, "table": (*Table).table, "heading": (*Table).heading,
+		"plots": (*Table).plots, "table": (*Table).table, "headlines": (*Chapter).headlines,
+		"charts": (*Chapter).charts, "dataURL": dataURL,
 	}).Parse(pageText))
 	code = regexp.MustCompile("`([^`]*)`")
 )
@@ -24,10 +25,13 @@ func words(s string) template.HTML {
 	return template.HTML(code.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
 }
 
-// HTML writes the report as a self-contained page.
-func (b *Book) HTML(w io.Writer) error {
+func dataURL(svg string) template.URL {
+	return template.URL("data:image/svg+xml;base64," + base64.StdEncoding.EncodeToString([]byte(svg)))
+}
+
+// html writes the report as a self-contained page.
+func (b *Book) html(w io.Writer) error {
 	return pageTemplate.Execute(w, map[string]any{
-		"Omissions": b.omissions(), "Legend": legend, "Sections": b.sections(), "Chapters": b.Chapters,
-		"Chart": template.URL("data:image/svg+xml;base64," + base64.StdEncoding.EncodeToString([]byte(b.Chart()))),
+		"Warnings": b.Warnings(), "Legend": legend, "Sections": b.conditions(), "Chapters": b.Chapters,
 	})
 }

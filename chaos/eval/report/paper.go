@@ -2,6 +2,8 @@ package report
 
 import "cmp"
 
+var paperScenarios = []string{"paper-availability", "paper-size", "paper-memory", "paper-latency", "paper-scaling"}
+
 // paperRouters are the routers of the paper.
 var paperRouters = [3]string{"Autobahnkreuz", "Emitter", "Crossbar"}
 
@@ -13,56 +15,60 @@ var paperRows = []struct {
 	published [len(paperRouters)]string
 }{
 	{
-		item{label: "L1: successful connections while nodes are killed", id: "L1", figure: "connect ok"},
+		item{
+			label:    "successful connections while nodes are killed",
+			scenario: "paper-availability",
+			figure:   "connect ok",
+		},
 		[...]string{"1.22", "100", "88.4"},
 	},
-	{item: item{label: "L2: the shipped binary", id: "L2", figure: "binary"}},
+	{item: item{label: "the shipped binary", scenario: "paper-size", figure: "binary"}},
 	{
-		item{label: "L2: uncompressed image of the slim build", id: "L2", figure: "slim image, uncompressed"},
+		item{label: "uncompressed image of the slim build", scenario: "paper-size", figure: "slim image, uncompressed"},
 		[...]string{"9.04", "35.3", "483"},
 	},
 	{
 		item{
-			label:  "L3: memory of all nodes, here the sum of their RSS",
-			id:     "L3",
-			figure: "resident, all nodes, median",
+			label:    "memory of all nodes, here the sum of their RSS",
+			scenario: "paper-memory",
+			figure:   "resident, all nodes, median",
 		}, [...]string{"3.27", "37.7", "110"},
 	},
 	{
 		item: item{
-			label:  "L3: the sum of their PSS, which counts shared pages once",
-			id:     "L3",
-			figure: "proportional, all nodes, median",
+			label:    "the sum of their PSS, which counts shared pages once",
+			scenario: "paper-memory",
+			figure:   "proportional, all nodes, median",
 		},
 	},
 	{
 		item{
-			label:  "L4: time for a client to send a publication",
-			id:     "L4",
-			figure: "milliseconds per publication, sent",
+			label:    "time for a client to send a publication",
+			scenario: "paper-latency",
+			figure:   "milliseconds per publication, sent",
 		}, [...]string{"0.03", "0.13", "0.07"},
 	},
 	{
 		item: item{
-			label:  "L4: time until it is acknowledged",
-			id:     "L4",
-			figure: "milliseconds per publication, acknowledged",
+			label:    "time until it is acknowledged",
+			scenario: "paper-latency",
+			figure:   "milliseconds per publication, acknowledged",
 		},
 	},
 	{
 		item: item{
-			label:  "L5: events per CPU second, 1 node, 2 subscribers",
-			id:     "L5",
-			figure: "events per CPU second",
-			nodes:  1,
+			label:    "events per CPU second, 1 node, 2 subscribers",
+			scenario: "paper-scaling",
+			figure:   "events per CPU second",
+			nodes:    1,
 		},
 	},
 	{
 		item: item{
-			label:  "L5: events per CPU second, 5 nodes, 10 subscribers",
-			id:     "L5",
-			figure: "events per CPU second",
-			nodes:  5,
+			label:    "events per CPU second, 5 nodes, 10 subscribers",
+			scenario: "paper-scaling",
+			figure:   "events per CPU second",
+			nodes:    5,
 		},
 	},
 }
@@ -78,7 +84,7 @@ func (b *Book) paper() *Sheet {
 			published = append(published, r.published)
 		}
 	}
-	s := b.sheet("scenario", items)
+	s := b.sheet("figure", items)
 	for i, router := range paperRouters {
 		s.Head = append(s.Head, router+" (2019)")
 		for j := range s.Rows {

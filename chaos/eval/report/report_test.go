@@ -1,20 +1,19 @@
 package report
 
 import (
-	"bytes"
 	"encoding/xml"
+	"errors"
+	"fmt"
 	"io"
-	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
-	jetstream "kleeblatt/chaos/eval/jetstream/results"
 	"kleeblatt/chaos/eval/scenario"
-	"kleeblatt/chaos/lab/blocks"
 	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/testing/golden"
 )
@@ -37,33 +36,20 @@ func TestPagesMatchResults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	jetStreamBlocks, err := jetstream.Blocks("testdata/jetstream")
+
+	book := Bind(results(t))
+	for _, row := range book.environment().Rows {
+		if !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(row[0]) {
+			t.Errorf("the results must be of a commit without changes, not of %s", row[0])
+		}
+	}
+
+	files, err := book.pages("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	book := Bind(results(t))
-	contents := book.manualBlocks()
-	maps.Copy(contents, jetStreamBlocks)
-	if commit := book.environment().Rows[0][0]; !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(commit) {
-		t.Errorf("the results must be of one commit without changes, not of %s", commit)
-	}
-	for _, file := range []string{"../../../docs/internals/evaluation.md", "evaluation-figures.md"} {
-		page, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		updated, err := blocks.Update(string(page), contents)
-		if err != nil {
-			t.Fatalf("cannot update the generated blocks of %s: %v", file, err)
-		}
-		golden.ExpectFileContent(t, file, updated)
-		for _, link := range regexp.MustCompile(`\((evaluation-[\w-]+\.svg)\)`).FindAllStringSubmatch(updated, -1) {
-			chart, ok := contents[link[1]]
-			if !ok {
-				t.Fatalf("%s: the results have no chart %s", file, link[1])
-			}
-			golden.ExpectFileContent(t, "../../../docs/internals/"+link[1], chart)
-		}
+	for path, content := range files {
+		golden.ExpectFileContent(t, path, content)
 	}
 }
 
@@ -80,99 +66,111 @@ func expectValidXML(t *testing.T, svg string) {
 	}
 }
 
-// The HTML page has valid plots and no external references.
-func TestPage(t *testing.T) {
-	b, err := Load("testdata/results")
+func filesOf(t *testing.T, runs ...*raw.Run) map[string][]byte {
+	t.Helper()
+	files, err := Bind(runs).Files()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var page bytes.Buffer
-	if err := b.HTML(&page); err != nil {
-		t.Fatal(err)
+	return files
+}
+
+// The HTML page has valid plots and no external references.
+func TestPage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
 	}
+
+	files := filesOf(t, results(t)...)
+
+	page := regexp.MustCompile(`base64,[^"]*`).ReplaceAllString(string(files[pageFile]), "")
 	for _, bad := range []string{"http:", "https:", "<script", `src="/`, "ZgotmplZ", "@import", "url(", "NaN", "Inf"} {
-		if strings.Contains(page.String(), bad) {
+		if strings.Contains(page, bad) {
 			t.Errorf("the page has %q", bad)
 		}
 	}
-	if n := strings.Count(page.String(), "<figure>"); n == 0 {
+	plots := regexp.MustCompile(`<svg.*?</svg>`).FindAllString(page, -1)
+	if len(plots) < 2 {
 		t.Error("there is no plot")
 	}
-	expectValidXML(t, b.Chart())
-	for _, c := range b.Chapters {
-		for _, table := range c.Tables {
-			for _, p := range append(table.plots(), c.sweeps()...) {
-				expectValidXML(t, p.SVG())
-			}
-		}
+	for _, plot := range plots {
+		expectValidXML(t, plot)
 	}
 }
 
-func run(system, length string, nodes int, void string, value float64) *raw.Run {
-	return &raw.Run{
-		Header: raw.Header{Scenario: "L1", System: system, Length: length, Nodes: nodes, Seconds: 6},
-		Done:   void != "broken", Void: void,
-		Rows: []raw.Row{{Kind: raw.Figure, Name: "connect ok", Unit: "%", Value: value, Count: 100}},
-	}
-}
-
-// Invalid runs are listed but not used, and the median of the valid ones is a
-// measured value.
-func TestBook(t *testing.T) {
-	b := Bind([]*raw.Run{
-		run("gossip", "short", 5, "", 100), run("gossip", "short", 5, "", 98), run("gossip", "short", 5, "", 99),
-		run("gossip", "short", 5, "", 97),
-		run("gossip", "short", 5, "client 1 did not report", 1), run("raft", "short", 5, "broken", 1),
-		run("single", "short", 1, "", 50),
-	})
-	if len(b.Void) != 2 || len(b.Chapters) != 1 || len(b.Chapters[0].Tables) != 1 {
-		t.Fatalf("binding the runs gave %+v, want 2 void runs and one chapter with one table", b)
-	}
-	table := b.Chapters[0].Tables[0]
-	v, _ := table.Cell("gossip").Value("connect ok")
-	if v.String() != "98 (97..100)" || v.Runs != 4 {
-		t.Errorf("the gossip cell is %v from %d runs, want 98 (97..100) from 4", v, v.Runs)
-	}
-	if !table.has("single") || table.has("raft") {
-		t.Errorf("systems %v", table.Cells)
-	}
-	text := string(b.Markdown()) + string(b.Figures())
-	for _, want := range []string{
-		"client 1 did not report", "| L1 | `raft` | 5 | 0 | broken |", "98 (97..100)", "| 5 | 2 |",
-	} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the text lacks %q", want)
-		}
-	}
-}
-
-// newRun returns a full run of a scenario. figures alternates names and values.
-func newRun(id, system string, nodes int, figures ...any) *raw.Run {
+// newRun returns a valid run of a scenario. figures alternates names and values.
+func newRun(name, system string, nodes int, figures ...any) *raw.Run {
 	r := &raw.Run{
-		Header: raw.Header{Scenario: id, System: system, Length: raw.Full, Nodes: nodes, Seconds: 24},
+		Header: raw.Header{Scenario: name, System: system, Nodes: nodes, Seconds: 14},
 		Done:   true,
 	}
+	if scenario.Find(name).Network {
+		r.Header.Split = fmt.Sprintf("%d/%d", nodes/2, nodes-nodes/2)
+	}
 	for i := 0; i < len(figures); i += 2 {
-		row := raw.Row{Kind: raw.Figure, Name: figures[i].(string), Value: figures[i+1].(float64), Count: 6}
-		if strings.HasSuffix(row.Name, " ok") {
-			row.Unit = "%"
-		}
-		r.Rows = append(r.Rows, row)
+		r.Rows = append(r.Rows, raw.Row{Kind: raw.Figure, Name: figures[i].(string), Value: figures[i+1].(float64)})
 	}
 	return r
 }
 
-// A missing cell is not replaced by one with other nodes. Only a system that is always a single
-// node appears beside clusters.
-func TestMissing(t *testing.T) {
-	const name = "sessions per CPU second"
-	b := Bind([]*raw.Run{
-		newRun("C4", "gossip", 1, name, 5000.0), newRun("C4", "gossip", 7, name, 4000.0),
-		newRun("C4", "raft-lan", 1, name, 5000.0), newRun("C4", "single", 1, name, 50.0),
-	})
-	seven := b.Chapters[0].Tables[1]
-	if seven.Nodes != 7 || seven.has("raft-lan") || !seven.has("single") {
-		t.Errorf("with %d nodes: %+v", seven.Nodes, seven.Cells)
+const bothOwners = "both owners answer"
+
+// Invalid runs are listed but not used, and the median of the valid ones is a measured value.
+func TestInvalidRunsAreNotUsed(t *testing.T) {
+	var runs []*raw.Run
+	for _, seconds := range []float64{1, 100, 98, 99, 97} {
+		runs = append(runs, newRun(ownerScenario, "gossip", 5, bothOwners, seconds))
+	}
+	runs[0].Void = "client 1 did not report"
+
+	text := string(filesOf(t, runs...)[textFile])
+
+	for _, want := range []string{"| 98 (97..100) |", "| 0 | client 1 did not report |"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the text lacks %q:\n%s", want, text)
+		}
+	}
+}
+
+func TestRunsOfDifferentConditionsAreNotPooled(t *testing.T) {
+	for want, change := range map[string]func(*raw.Header){
+		"50s":        func(h *raw.Header) { h.Seconds = 50 },
+		"split 1/4":  func(h *raw.Header) { h.Split = "1/4" },
+		"delay 80ms": func(h *raw.Header) { h.DelayMs = 80 },
+		"commit abc": func(h *raw.Header) { h.Commit = "abc" },
+		"64 CPUs":    func(h *raw.Header) { h.Machine.Processors = 64 },
+	} {
+		other := newRun(ownerScenario, "gossip", 5, bothOwners, 47.0)
+		change(&other.Header)
+
+		rows := Bind([]*raw.Run{
+			newRun(ownerScenario, "gossip", 5, bothOwners, 11.0), other,
+		}).Chapters[0].headlines().Rows
+
+		isOwnRow := func(cells []string) bool { return strings.Contains(cells[1], want) && cells[2] == "47" }
+		if len(rows) != 2 || !slices.ContainsFunc(rows, isOwnRow) {
+			t.Errorf("got the rows %q, want one of its own for %s", rows, want)
+		}
+	}
+}
+
+func TestSweepHasCSVAndALinePerSystem(t *testing.T) {
+	var runs []*raw.Run
+	for _, nodes := range []int{7, 3, 5} {
+		runs = append(runs, newRun(ownerScenario, "gossip", nodes, bothOwners, float64(nodes)),
+			newRun(ownerScenario, "hybrid", nodes, bothOwners, 0.0))
+	}
+
+	files := filesOf(t, runs...)
+
+	if want := "two-owners,7,3/4,0,14,,gossip,both owners answer,,7,7,7,1\n"; !strings.Contains(string(files[csvFile]),
+		want) {
+		t.Errorf("the CSV file lacks %q:\n%s", want, files[csvFile])
+	}
+	chart := string(files["two-owners.svg"])
+	expectValidXML(t, chart)
+	if lines := regexp.MustCompile(`points="\S+ \S+ \S+"`).FindAllString(chart, -1); len(lines) != 2 {
+		t.Errorf("the chart has %d lines of three points, want 2:\n%s", len(lines), chart)
 	}
 }
 
@@ -202,41 +200,14 @@ func TestSummaryShowsAbsentFigures(t *testing.T) {
 		newRun(ownerScenario, "gossip", 5, granted, 2.0, both, 9.0), newRun(ownerScenario, "gossip", 5, both, 12.0),
 		newRun(ownerScenario, "raft-etcd", 5, both, 0.0),
 	})
-	want := `| 2/3 split, owner in the minority | gossip | raft-etcd |
+	want := "```sh\nsudo bin/kleeblatt-chaos evaluate two-owners --split 2/3 --duration 14s\n```\n\n" +
+		`| owner in the minority | gossip | raft-etcd |
 | --- | --- | --- |
 | the majority grants the procedure again after | 2 [1 of 2 runs] | – |
 | both owners answer calls for | 9 (9..12) | 0 |
 `
-	if got := b.manualBlocks()["raft-owner"]; got != want {
+	if got := b.manualBlocks()[ownerScenario]; got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
-	}
-}
-
-func TestSlowLeaderHasARowForTheRunsThatDeposedIt(t *testing.T) {
-	const failed, changes = "requests failed", "changes of the leader"
-	b := Bind([]*raw.Run{
-		newRun(slowFollowerScenario, "gossip", 3, failed, 0.0),
-		newRun(slowFollowerScenario, "raft-lan", 3, failed, 0.0, changes, 0.0),
-		newRun(slowLeaderScenario, "raft-etcd", 3, failed, 0.0, changes, 0.0),
-		newRun(slowLeaderScenario, "raft-etcd", 3, failed, 0.0, changes, 1.0,
-			"leader deposed after", 0.2, "new leader: SUBSCRIBE p50", 1.5),
-		newRun(slowLeaderScenario, "raft-etcd-1s", 3, failed, 0.0, changes, 0.0),
-	})
-
-	contents := b.manualBlocks()
-
-	for block, wanted := range map[string][]string{
-		"raft-slow": {
-			"| gossip | – |", "| raft-etcd-1s, leader, never deposed |",
-			"| the same once deposed, from second 0.2 [1 of 2 runs] | 1.5 |",
-		},
-		"raft-slow-variants": {"| raft-lan, follower |"},
-	} {
-		for _, want := range wanted {
-			if !strings.Contains(contents[block], want) {
-				t.Errorf("%s lacks %q:\n%s", block, want, contents[block])
-			}
-		}
 	}
 }
 
@@ -245,7 +216,7 @@ func TestOwnersChartHasABarForEachChangeOfOutcome(t *testing.T) {
 	for i, outcome := range []string{"first owner", "first owner", "timeout", "second owner", "second owner"} {
 		r.Rows = append(r.Rows, raw.Row{Kind: raw.Attempt, T: float64(i), What: "other side: call", Name: outcome})
 	}
-	chart := Bind([]*raw.Run{r}).Chart()
+	chart := string(filesOf(t, r)["two-owners.svg"])
 	expectValidXML(t, chart)
 	_, body, _ := strings.Cut(chart, "<g ")
 	var classes []string
@@ -275,32 +246,76 @@ func TestDisplayNamesAreUnique(t *testing.T) {
 	}
 }
 
-func TestReportBeginsWithOmissions(t *testing.T) {
-	skipped := newRun(ownerScenario, "gossip", 5)
-	skipped.Void = scenario.Skipped + "network namespaces need root"
-	b := Bind([]*raw.Run{
-		skipped, run("gossip", "short", 5, "retried", 0), run("gossip", "short", 5, "", 100),
-		run("raft", "short", 5, "no leader", 0),
-	})
-	var page bytes.Buffer
-	if err := b.HTML(&page); err != nil {
-		t.Fatal(err)
+func TestReportBeginsWithWarnings(t *testing.T) {
+	invalid := func(system, reason string) *raw.Run {
+		r := newRun(ownerScenario, system, 5, bothOwners, 84.0)
+		r.Void = reason
+		return r
 	}
-	for _, report := range []string{page.String(), string(b.Markdown())} {
-		top, rest, _ := strings.Cut(report, "Chart of the results")
+
+	files := filesOf(t, newRun(ownerScenario, "gossip", 5), invalid("gossip", "retried"),
+		invalid("hybrid", scenario.Saturated+": 0 % idle"), invalid("raft-etcd", scenario.Skipped+"it needs root"))
+
+	for _, name := range []string{pageFile, textFile} {
+		top, _, _ := strings.Cut(string(files[name]), "Each figure is")
 		for _, want := range []string{
-			"partition was not measured", "with gossip: skipped, network namespaces need root", "with raft: no leader",
-			"L5: not selected",
+			"machine was saturated in 1 of 4 runs", "with raft-etcd: skipped, it needs root",
 		} {
 			if !strings.Contains(top, want) {
-				t.Errorf("the top lacks %q:\n%s", want, top)
+				t.Errorf("the top of %s lacks %q:\n%s", name, want, top)
 			}
 		}
-		if strings.Contains(top, "retried") || strings.Contains(rest, "need root") {
-			t.Errorf("a retried run counts as missing, or a skipped one as invalid:\n%s", report)
+		if strings.Contains(top, "retried") {
+			t.Errorf("a retried run counts as missing in %s:\n%s", name, top)
 		}
 	}
-	if !strings.Contains(b.Chart(), "not measured") {
-		t.Error("another chart has replaced that of the partition")
+}
+
+// Publishing replaces the results of one scenario, keeps the others, and shows a new chart.
+func TestPublish(t *testing.T) {
+	root := t.TempDir()
+	write := func(path, content string) {
+		t.Helper()
+		path = filepath.Join(root, path)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755),
+			os.WriteFile(path, []byte(content), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(manualPage, "<!-- generated: convergence-chart -->\n<!-- end generated -->\n")
+	write(figuresPage, "")
+	write(StoredResults+"/convergence_old.jsonl.gz", "")
+	write(StoredResults+"/latency_old.txt", "")
+
+	dir := t.TempDir()
+	for _, nodes := range []int{3, 15} {
+		r := newRun("convergence", "gossip", nodes, "convergence time", 1.0)
+		w, err := raw.Create(filepath.Join(dir, fmt.Sprintf("convergence_n%d.jsonl", nodes)), r.Header)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.Add(r.Rows[0])
+		if err := w.End(""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	runs, err := raw.ReadAll(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := Publish(root, dir, runs); err != nil {
+		t.Fatal(err)
+	}
+
+	for path, wanted := range map[string]bool{
+		StoredResults + "/convergence_old.jsonl.gz": false,
+		StoredResults + "/convergence_n15.jsonl.gz": true,
+		StoredResults + "/latency_old.txt":          true,
+		"docs/internals/evaluation-convergence.svg": true,
+	} {
+		if _, err := os.Stat(filepath.Join(root, path)); (err == nil) != wanted {
+			t.Errorf("%s: %v, want it to exist: %v", path, err, wanted)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	"slices"
+	"time"
 
 	"kleeblatt/chaos/lab/blocks"
 )
@@ -26,8 +27,9 @@ func (s *Sheet) markdown() string {
 
 // item selects a figure for a row of a sheet.
 type item struct {
-	label, id, figure string
-	nodes             int // 0 selects the largest cluster that was measured
+	label, scenario, figure string
+	nodes                   int           // 0 selects any
+	delay                   time.Duration // 0 selects any
 }
 
 // sheet builds a sheet with a row for each item that was measured, and a column
@@ -47,7 +49,7 @@ func (b *Book) sheet(head string, items []item) *Sheet {
 		if len(cells) == 0 {
 			continue
 		}
-		values := slices.Repeat([]Value{{Of: -1}}, len(systems))
+		values := make([]Value, len(systems))
 		for _, c := range cells {
 			values[slices.Index(systems, c.System)], _ = c.Value(i.figure)
 		}
@@ -58,8 +60,8 @@ func (b *Book) sheet(head string, items []item) *Sheet {
 
 // cells returns the cells that have an item's figure.
 func (b *Book) cells(i item) (cells []*Cell) {
-	for _, t := range slices.Backward(b.tables(i.id)) {
-		if i.nodes != 0 && t.Nodes != i.nodes {
+	for _, t := range b.tables(i.scenario) {
+		if (i.nodes != 0 && t.Nodes != i.nodes) || (i.delay != 0 && t.Delay != i.delay) {
 			continue
 		}
 		for _, c := range t.Cells {
@@ -72,20 +74,19 @@ func (b *Book) cells(i item) (cells []*Cell) {
 	return cells
 }
 
-func (b *Book) chapter(id string) *Chapter {
-	i := slices.IndexFunc(b.Chapters, func(c *Chapter) bool { return c.Spec.ID == id })
+func (b *Book) chapter(name string) *Chapter {
+	i := slices.IndexFunc(b.Chapters, func(c *Chapter) bool { return c.Spec.Name == name })
 	if i < 0 {
 		return nil
 	}
 	return b.Chapters[i]
 }
 
-// tables returns a scenario's tables by rising number of nodes: those of the full runs, if there
-// are any.
-func (b *Book) tables(id string) []*Table {
-	c := b.chapter(id)
+// tables returns a scenario's tables in the order of their parameters.
+func (b *Book) tables(name string) []*Table {
+	c := b.chapter(name)
 	if c == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(c.Tables), func(t *Table) bool { return t.Length != c.Tables[0].Length })
+	return c.Tables
 }

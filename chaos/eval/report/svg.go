@@ -10,10 +10,9 @@ import (
 // Plot dimensions in SVG units. The SVG scales with the page.
 const (
 	plotWidth    = 600.0
-	barsHeight   = 250.0
 	laneHeight   = 30.0
 	letterWidth  = 6.8 // approximate, in the tick font
-	marginLeft   = 62.0
+	marginLeft   = 50.0
 	marginRight  = 14.0
 	marginTop    = 16.0
 	marginFoot   = 42.0
@@ -23,13 +22,11 @@ const (
 	ticksY       = 5.0
 )
 
-// Plot is a chart with axes. Systems never overlap in it: each has its own
-// lane, or its own bar in every group.
+// Plot is a chart over time, with a lane for each system.
 type Plot struct {
 	Title  string
-	X, Y   string   // axis labels, with units
-	Labels []string // labels of the bar groups; nil selects lanes over time
-	Top    float64  // the maximum of the y axis; 0 fits it to the values
+	X, Y   string  // axis labels, with units
+	Top    float64 // the maximum of the y axis; 0 fits it to the values
 	Lines  []Line
 	Marked string // the legend text for the lines' Marks
 	Note   string
@@ -40,8 +37,7 @@ type Line struct {
 	Name   string
 	Class  string
 	Said   string       // the caption right of its lane
-	Points [][2]float64 // ordered by x; for bars, x is the index of the group
-	Ranges [][2]float64 // the minimum and maximum of each bar, or nil
+	Points [][2]float64 // ordered by x
 	Marks  []float64    // the times of faults
 }
 
@@ -66,9 +62,6 @@ func (p *Plot) top() float64 {
 		for _, v := range l.Points {
 			top = max(top, v[1])
 		}
-		for _, r := range l.Ranges {
-			top = max(top, r[1])
-		}
 	}
 	if top <= 0 {
 		return 1
@@ -76,18 +69,7 @@ func (p *Plot) top() float64 {
 	return top * 1.08
 }
 
-// SVG renders the plot.
-func (p *Plot) SVG() string {
-	if p.Labels != nil {
-		return p.bars()
-	}
-	return p.lanes()
-}
-
 func (p *Plot) height() float64 {
-	if p.Labels != nil {
-		return barsHeight
-	}
 	return marginTop + float64(len(p.Lines))*laneHeight + marginFoot
 }
 
@@ -103,49 +85,8 @@ func text(b *strings.Builder, class string, x, y float64, anchor, words string) 
 		class, x, y, anchor, html.EscapeString(words))
 }
 
-// bars renders groups of bars, with one bar per system in each group.
-func (p *Plot) bars() string {
-	b := p.open()
-	top := p.top()
-	width := plotWidth - marginLeft - marginRight
-	height := barsHeight - marginTop - marginFoot
-	y := func(v float64) float64 { return marginTop + height*(1-min(v, top)/top) }
-	for v, d := 0.0, step(top, ticksY); v <= top*1.0001; v += d {
-		fmt.Fprintf(b, `<line class="grid" x1="%g" x2="%.1f" y1="%.1f" y2="%.1f"/>`,
-			marginLeft, marginLeft+width, y(v), y(v))
-		text(b, "tick", marginLeft-7, y(v)+3.5, "end", short(v))
-	}
-	group := width / float64(len(p.Labels))
-	bar := min(group*0.84/float64(len(p.Lines)), 54)
-	for i, label := range p.Labels {
-		text(b, "tick", marginLeft+group*(float64(i)+0.5), marginTop+height+16, "middle", label)
-	}
-	for i, l := range p.Lines {
-		for j, v := range l.Points {
-			x := marginLeft + group*(v[0]+0.5) + bar*(float64(i)-float64(len(p.Lines))/2)
-			fmt.Fprintf(b,
-				`<rect class="bar %s" x="%.1f" y="%.1f" width="%.1f" height="%.1f" rx="1.5"><title>%s</title></rect>`,
-				l.Class, x+1, min(y(v[1]), marginTop+height-1), bar-2, max(marginTop+height-y(v[1]), 1),
-				html.EscapeString(l.Name+": "+Number(v[1])+" "+p.Y))
-			high := v[1]
-			if l.Ranges != nil && l.Ranges[j][0] != l.Ranges[j][1] {
-				high = l.Ranges[j][1]
-				fmt.Fprintf(b, `<line class="range" x1="%.1f" x2="%.1f" y1="%.1f" y2="%.1f"/>`,
-					x+bar/2, x+bar/2, y(l.Ranges[j][0]), y(high))
-			}
-			if valueLabel := short(v[1]); float64(len(valueLabel))*letterWidth < bar+1 {
-				text(b, "said", x+bar/2, y(high)-4, "middle", valueLabel)
-			}
-		}
-	}
-	text(b, "axis", marginLeft+width/2, barsHeight-6, "middle", p.X)
-	fmt.Fprintf(b, `<text class="axis" transform="translate(13 %.1f) rotate(-90)" text-anchor="middle">%s</text></svg>`,
-		marginTop+height/2, html.EscapeString(p.Y))
-	return b.String()
-}
-
-// lanes renders one area chart over time for each system, stacked vertically.
-func (p *Plot) lanes() string {
+// SVG renders one area chart over time for each system, stacked vertically.
+func (p *Plot) SVG() string {
 	rows := float64(len(p.Lines)) * laneHeight
 	b := p.open()
 	top := p.top()

@@ -1,82 +1,138 @@
 package report
 
 import (
-	"cmp"
+	"bytes"
+	"encoding/csv"
 	"fmt"
-	"slices"
+	"io"
 	"strings"
+	"text/tabwriter"
 )
 
-// The names of the generated files. They link to each other, so they belong in one directory.
+// The names of the generated files, apart from the charts.
 const (
-	TextFile    = "RESULTS.md"
-	FiguresFile = "FIGURES.md"
-	ChartFile   = "RESULTS.svg"
+	textFile = "RESULTS.md"
+	pageFile = "report.html"
+	csvFile  = "results.csv"
 )
 
 // legend explains the cells of all tables.
 const legend = "Each figure is the median of its runs, followed by (minimum..maximum). With an even number of runs, the median is the lower of the two middle values."
 
-// Files returns the main tables, the main chart, and the page with all figures.
-func (b *Book) Files() map[string][]byte {
-	return map[string][]byte{TextFile: b.Markdown(), FiguresFile: b.Figures(), ChartFile: []byte(b.Chart())}
-}
+// chart is an SVG file.
+type chart struct{ Name, SVG string }
 
-// sections returns the main tables and the conditions, without the empty ones.
-func (b *Book) sections() []section {
-	return slices.DeleteFunc(append(b.summary(), b.conditions()...), func(s section) bool {
-		return len(s.Sheet.Rows) == 0
-	})
-}
-
-// Markdown returns the main tables and the conditions of the runs.
-func (b *Book) Markdown() []byte {
-	page := []byte("# Evaluation results\n\n")
-	if omissions := b.omissions(); len(omissions) > 0 {
-		page = fmt.Appendf(page, "**Missing from this report:**\n\n- %s\n\n", strings.Join(omissions, "\n- "))
+// charts returns the charts of a sweep, or else the owners of a procedure through the partition.
+func (c *Chapter) charts() (charts []chart) {
+	all := c.sweepCharts()
+	if len(c.Tables) == 1 && c.Spec.Name == ownerScenario {
+		all = append(all, c.Tables[0].ownersChart())
 	}
-	page = fmt.Appendf(page, "%s The [figures page](%s) has all tables.\n\n![Chart of the results](%s)\n",
-		legend, FiguresFile, ChartFile)
-	for _, s := range b.sections() {
-		page = fmt.Appendf(page, "\n## %s\n\n%s", s.Title, s.Sheet.markdown())
+
+	for i, svg := range all {
+		name := c.Spec.Name
+		if i > 0 {
+			name += fmt.Sprint("-", i+1)
+		}
+		charts = append(charts, chart{name + ".svg", svg})
 	}
-	return page
+	return charts
 }
 
-// Figures returns all tables, scenario by scenario.
-func (b *Book) Figures() []byte {
-	page := fmt.Appendf(nil, "# Evaluation figures\n\n%s\n", legend)
+// Files returns the report's files by name. They link to each other, so they belong in one
+// directory.
+func (b *Book) Files() (map[string][]byte, error) {
+	var page bytes.Buffer
+	if err := b.html(&page); err != nil {
+		return nil, err
+	}
+
+	files := map[string][]byte{textFile: b.markdown(), pageFile: page.Bytes(), csvFile: b.csv()}
 	for _, c := range b.Chapters {
-		page = fmt.Appendf(page, "\n## %s: %s\n\nLoad: %s. %s\n\n%s",
-			c.Spec.ID, c.Spec.Title, c.Spec.Offered, c.Spec.Note, c.markdown())
+		for _, chart := range c.charts() {
+			files[chart.Name] = []byte(chart.SVG)
+		}
+	}
+	return files, nil
+}
+
+// Print writes the warnings and the main figures for a terminal.
+func (b *Book) Print(out io.Writer) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, warning := range b.Warnings() {
+		fmt.Fprintf(w, "\nwarning: %s\n", warning)
+	}
+
+	for _, c := range b.Chapters {
+		s := c.headlines()
+		fmt.Fprintf(w, "\n%s: %s\n\n%s\n", c.Spec.Name, c.Spec.Summary, strings.Join(s.Head, "\t"))
+		for _, cells := range s.Rows {
+			fmt.Fprintln(w, strings.Join(cells, "\t"))
+		}
+	}
+	return w.Flush()
+}
+
+// FirstHeadline returns the first main figure of the first system, for a line of progress.
+func (b *Book) FirstHeadline() string {
+	for _, c := range b.Chapters {
+		for _, cells := range c.headlines().Rows {
+			return cells[0] + " " + cells[1]
+		}
+	}
+	return "valid"
+}
+
+// markdown returns the main figures, the charts and the conditions of the runs.
+func (b *Book) markdown() []byte {
+	page := []byte("# Evaluation results\n\n")
+	for _, warning := range b.Warnings() {
+		page = fmt.Appendf(page, "**Warning:** %s\n\n", warning)
+	}
+	page = fmt.Appendf(page, "%s [%s](%[2]s) and [%s](%[3]s) have all figures.\n", legend, csvFile, pageFile)
+
+	for _, c := range b.Chapters {
+		page = fmt.Appendf(page, "\n## %s\n\n%s\n\n%s", c.Spec.Name, c.Spec.Summary, c.headlines().markdown())
+		for _, chart := range c.charts() {
+			page = fmt.Appendf(page, "\n![Chart of %s](%s)\n", c.Spec.Name, chart.Name)
+		}
+	}
+
+	for _, s := range b.conditions() {
+		if len(s.Sheet.Rows) > 0 {
+			page = fmt.Appendf(page, "\n## %s\n\n%s", s.Title, s.Sheet.markdown())
+		}
 	}
 	return page
 }
 
-// markdown returns the scenario's tables, each with its nodes and runs in the first heading.
-func (c *Chapter) markdown() string {
-	var tables []string
-	for _, t := range c.Tables {
-		s := t.table()
-		s.Head[0] = t.heading()
-		tables = append(tables, s.markdown())
+// csv returns a line for each figure of each cell.
+func (b *Book) csv() []byte {
+	lines := [][]string{{
+		"scenario", "nodes", "split", "delay_ms", "duration_s", "commit", "system",
+		"figure", "unit", "median", "min", "max", "runs",
+	}}
+	for _, c := range b.Chapters {
+		for _, t := range c.Tables {
+			for _, cell := range t.Cells {
+				h := &cell.Runs[0].Header
+				for _, name := range cell.names() {
+					v, _ := cell.Value(name)
+					lines = append(lines, texts(h.Scenario, h.Nodes, h.Split, h.DelayMs, h.Seconds, h.Commit, h.System,
+						displayName(name), v.Unit, v.Median, v.Least, v.Most, v.Runs))
+				}
+			}
+		}
 	}
-	return strings.Join(tables, "\n")
+
+	var file bytes.Buffer
+	csv.NewWriter(&file).WriteAll(lines) // a buffer cannot fail
+	return file.Bytes()
 }
 
-// manualBlocks returns the generated blocks of the manual by name. A name that ends in .svg is a
-// file beside the pages.
-func (b *Book) manualBlocks() map[string]string {
-	contents := map[string]string{}
-	for _, s := range b.summary() {
-		contents[s.Block] = cmp.Or(s.Sheet.markdown(), "The stored results do not include this scenario.")
+func texts(values ...any) (all []string) {
+	for _, v := range values {
+		all = append(all, fmt.Sprint(v))
 	}
-	for _, s := range b.conditions() {
-		contents[s.Block] = s.Sheet.markdown()
-	}
-	contents["raft-invalid"] = cmp.Or(contents["raft-invalid"], "No run was invalid.")
-	if chart := b.ownersChart(); chart != "" {
-		contents["evaluation-owners.svg"] = chart
-	}
-	return contents
+	return all
 }

@@ -2,12 +2,9 @@ package scenario
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/testing/systems"
-	"kleeblatt/internal/wamp"
 )
 
 const (
@@ -23,62 +20,41 @@ const (
 // open and close sessions. The first kill comes after a sixth of the run, and
 // the others follow every twelfth.
 func literalAvailability(ctx context.Context, l *lab) error {
-	var t *tally
-	err := l.underKills(ctx, l.cell.For/6, l.cell.For/12, false, func(ctx context.Context, all *tally) {
-		t = all
-		l.visit(ctx, t, time.Second, false)
-	})
+	t := l.newTally()
+	l.visit(ctx, t)
+
+	// Stop half a period early, so that the effects of the last kill are measured.
+	period := l.cell.Duration / 12
+	faults, err := l.kills(ctx, l.cell.Duration/6, period, l.cell.Duration-period/2)
+	if err == nil {
+		err = l.pauseUntil(ctx, l.cell.Duration+2*attemptTimeout)
+	}
+	l.wg.Wait()
+
+	l.figure("kills", float64(len(faults)), "", len(faults))
+	t.figures(faults)
 	l.figure("connects that failed because the second was over", float64(t.late()), "", len(t.of["connect"]))
 	return err
 }
 
-// underKills runs load while nodes are killed, and records the resulting
-// figures. See kills for first, period and both.
-func (l *lab) underKills(
-	ctx context.Context,
-	first, period time.Duration,
-	both bool,
-	load func(context.Context, *tally),
-) error {
-	t := l.newTally()
-	watching, stopWaiting := context.WithCancel(ctx)
-	l.spawn(func() { l.watch(watching, func(systems.Memory) {}) })
-	load(ctx, t)
-	// Stop half a period early, so that the effects of the last kill are
-	// measured.
-	faults, err := l.kills(ctx, first, period, l.cell.For-period/2, both)
-	if err == nil {
-		err = l.pauseUntil(ctx, l.cell.For+2*attemptTimeout)
-	}
-	stopWaiting()
-	l.wg.Wait()
-	l.figure("kills", float64(len(faults)), "", len(faults))
-	t.figures(faults)
-	return err
-}
-
-// visit starts the clients that connect once per period, spread evenly over it.
-// If asks is true, they also subscribe and register.
-func (l *lab) visit(ctx context.Context, t *tally, period time.Duration, asks bool) {
-	first := l.clients
-	l.clients += visitors
+// visit starts the clients that connect once per second, spread evenly over it.
+func (l *lab) visit(ctx context.Context, t *tally) {
+	l.clients = visitors
 	for c := range visitors {
 		r := l.newRand(uint64(c) + 1)
-		number := first + c + 1
 		l.spawn(func() {
-			// An attempt may outlast the period, and must not delay the next one.
-			l.every(ctx, period*time.Duration(c)/visitors, period, l.until, func(k int) {
+			// An attempt may outlast the second, and must not delay the next one.
+			l.every(ctx, time.Second*time.Duration(c)/visitors, time.Second, l.cell.Duration, func(int) {
 				cfg := l.balanced(r)
-				l.spawn(func() { l.visitOnce(ctx, t, cfg, number, k, asks) })
+				l.spawn(func() { l.visitOnce(ctx, t, cfg, c+1) })
 			})
-			l.report(number)
+			l.report(c + 1)
 		})
 	}
 }
 
-// visitOnce opens and closes a session. If asks is true, it also subscribes and
-// registers.
-func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k int, asks bool) {
+// visitOnce opens and closes a session.
+func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c int) {
 	at := l.now()
 	s, ms, err := l.dial(ctx, cfg)
 	node := 0
@@ -87,30 +63,6 @@ func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k i
 		defer s.Close()
 	}
 	t.add(c, node, "connect", at, ms, err == nil)
-	w, _ := s.(wampClient)
-	if !asks {
-		return
-	}
-	for what, ask := range map[string]func(context.Context, string) error{
-		"subscribe": func(ctx context.Context, uri string) error {
-			_, err := w.Subscribe(ctx, uri, wamp.Exact, func(client.Event) {})
-			return err
-		},
-		"register": func(ctx context.Context, uri string) error {
-			_, err := w.Register(ctx, uri, nil, nothing)
-			return err
-		},
-	} {
-		if err != nil { // without a session, the request counts as failed
-			t.add(c, 0, what, at, ms, false)
-			continue
-		}
-		at := l.now()
-		took, err := timed(ctx, func(ctx context.Context) error {
-			return ask(ctx, fmt.Sprintf("scenario.visit.%d.%d", c, k))
-		})
-		t.add(c, node, what, at, took, err == nil)
-	}
 }
 
 // dial opens a session within attemptTimeout.

@@ -75,10 +75,10 @@ func churnBound(ctx context.Context, l *lab) error {
 	failures := make([]error, l.cell.Nodes)
 	var profiling sync.WaitGroup
 	for node := range profiles {
-		profiling.Go(func() { profiles[node], failures[node] = l.cpuProfile(ctx, node, l.cell.For+2*boundMargin) })
+		profiling.Go(func() { profiles[node], failures[node] = l.cpuProfile(ctx, node, l.cell.Duration+2*boundMargin) })
 	}
 	var samples [2]churnSample
-	for i, wait := range []time.Duration{boundMargin, l.cell.For} {
+	for i, wait := range []time.Duration{boundMargin, l.cell.Duration} {
 		task.Pause(ctx, wait) // if ctx ends, the profiles fail
 		samples[i] = churnSample{time.Now(), int(sessions.Load()), int(failed.Load()), l.nodeCPUTimes(), ownCPU()}
 	}

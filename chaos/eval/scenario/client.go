@@ -11,6 +11,18 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
+// subscribeOptions returns the options of a kept subscription, which is the default of kleeblatt's
+// clients, or of a plain one, as other WAMP libraries make it.
+func subscribeOptions(keep bool) *client.SubscribeOptions {
+	return &client.SubscribeOptions{Match: wamp.Exact, Keep: keep}
+}
+
+// publishAndForget publishes without an acknowledgement.
+func publishAndForget(ctx context.Context, c *client.Client, topic string, payload client.Payload) error {
+	_, err := c.Publish(ctx, topic, payload, nil)
+	return err
+}
+
 // pubsubClient is a minimal publish/subscribe client for WAMP or NATS, so that
 // scenarios measure both protocols in the same way.
 type pubsubClient interface {
@@ -68,8 +80,7 @@ func (c wampClient) subscribe(ctx context.Context, topic string, onEvent func(st
 }
 
 func (c wampClient) publish(ctx context.Context, topic, mark string) error {
-	_, err := c.Publish(ctx, topic, client.Args(mark), nil)
-	return err
+	return publishAndForget(ctx, c.Client, topic, client.Args(mark))
 }
 
 type natsClient struct{ *nats.Client }

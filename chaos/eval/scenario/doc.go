@@ -1,6 +1,6 @@
 // Package scenario runs workloads and faults against the systems under test,
-// and records the results. Each run is one cell of the matrix scenario × system
-// × node count.
+// and records the results. Each run is one [Cell]: a scenario with one system,
+// one set of [Parameters] and one seed.
 //
 // This package is not a public API, so its names can change in any release.
 //
@@ -14,14 +14,16 @@
 //   - Measurement starts only when the cluster is complete: every node is
 //     ready, Raft has all of its voters, and each node has received an event
 //     from every other. The time until then is reported as the cold start.
+//     A warm-up follows, so that the figures are those of the steady state.
 //   - Every scheduled operation that does not happen is a failure. If a client
 //     cannot connect, all of its planned operations fail.
 //   - Events are counted at the subscriber.
-//   - A run is void if a client does not report its results.
+//   - A run is void if a client does not report its results, or if the machine
+//     is saturated.
 //   - Any node may be killed, and the node that bootstrapped the cluster is
 //     killed first.
 //
-// [Published] is the matrix behind docs/internals/evaluation.md.
+// [All] has the runs behind docs/internals/evaluation.md, and [Spec.Plan] varies them.
 //
 // Clients pick nodes as a load balancer would: they try them in random order,
 // so a closed port costs only one attempt. They use WAMP, except against

@@ -2,32 +2,29 @@ package scenario
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 )
 
 // frozenLeader suspends the leader, or the first node of a system without one, and times new
-// subscriptions on the next node.
+// subscriptions on another node.
 func frozenLeader(ctx context.Context, l *lab) error {
-	if l.cell.Nodes < 2 {
-		return errors.New("the scenario needs at least two nodes")
-	}
-	if err := l.pauseUntil(ctx, faultLeadIn+time.Duration(l.newRand(0).Int64N(int64(sidesJitter)))); err != nil {
+	if err := l.pauseUntil(ctx, l.faultJitter()); err != nil {
 		return err
 	}
-	leader := l.leader(ctx)
-	if leader < 0 && l.system.Settled != "" {
-		return errors.New("the cluster has no leader before the fault")
+	r, err := l.roles(ctx)
+	if err != nil {
+		return err
 	}
-	frozen := max(leader, 0)
+
+	frozen := r.leader
 	if err := l.cluster.Pause(frozen); err != nil {
 		return err
 	}
 	l.began = time.Now()
-	s := &sidesRun{lab: l, layout: layout{sides: [2][]int{{(frozen + 1) % l.cell.Nodes}}}}
+	s := &sidesRun{lab: l, layout: layout{sides: [2][]int{r.followers()}}}
 	kinds := []string{subscribeRequest, keepRequest}
-	l.every(ctx, 0, requestEvery, l.cell.For, func(tick int) {
+	l.every(ctx, 0, requestEvery, l.cell.Duration, func(tick int) {
 		for i, kind := range kinds {
 			l.spawn(func() { s.request(ctx, 0, kind, fmt.Sprintf("scenario.frozen.%d.%d", i, tick)) })
 		}

@@ -29,9 +29,8 @@ type lab struct {
 	net        *network
 	raw        *raw.Writer
 	home       string
-	adminToken string        // in adminTokenFile
-	began      time.Time     // the start of the load, or of the run until the load starts
-	until      time.Duration // the time after began at which scheduled client work ends
+	adminToken string    // in adminTokenFile
+	began      time.Time // the start of the load, or of the run until the load starts
 	wg         sync.WaitGroup
 
 	mu       sync.Mutex
@@ -54,9 +53,9 @@ func (l *lab) start(ctx context.Context) (err error) {
 	if err := os.WriteFile(filepath.Join(l.home, adminTokenFile), []byte(l.adminToken), 0o600); err != nil {
 		return err
 	}
-	l.system.Apart = l.cell.Spec.Apart
-	l.system.Command = append(l.system.Command, l.cell.Spec.Options...)
-	if l.cell.Spec.Network {
+	l.system.Apart = l.cell.Delay
+	l.system.Command = append(l.system.Command, l.cell.Spec().options...)
+	if l.cell.Spec().Network {
 		l.net, err = netlab.NewNetwork(l.cell.Nodes)
 		if err != nil {
 			return err
@@ -78,7 +77,6 @@ func (l *lab) start(ctx context.Context) (err error) {
 		return err
 	}
 	l.figure("cold start: complete", time.Since(l.began).Seconds(), "s", l.cell.Nodes)
-	l.began = time.Now()
 	return nil
 }
 
@@ -196,7 +194,7 @@ func (l *lab) every(ctx context.Context, offset, period, until time.Duration, f 
 // leader returns the index of the Raft leader, or -1 if there is none or the
 // system has no leader.
 func (l *lab) leader(ctx context.Context) int {
-	if l.system.Settled == "" {
+	if !l.hasLeader() {
 		return -1
 	}
 	for node := range l.cell.Nodes {
@@ -208,15 +206,50 @@ func (l *lab) leader(ctx context.Context) int {
 }
 
 // leaderKnownTo returns the index of the leader that a Raft node reports, or -1.
-func (l *lab) leaderKnownTo(ctx context.Context, node int) (leader int) {
-	var status struct{ Leader string }
+func (l *lab) leaderKnownTo(ctx context.Context, node int) int {
+	leader, _ := l.raftStatus(ctx, node)
+	return leader
+}
+
+// raftStatus returns the leader and the voters that a Raft node reports. The leader is -1 if it is
+// unknown.
+func (l *lab) raftStatus(ctx context.Context, node int) (leader int, voters []string) {
+	var status struct {
+		Leader string
+		Voters []string
+	}
 	body, err := l.cluster.Get(ctx, node, l.system.Settled)
 	if err != nil || json.Unmarshal(body, &status) != nil {
-		return -1
+		return -1, nil
 	}
 
 	if _, err := fmt.Sscanf(status.Leader, "n%d", &leader); err != nil || leader >= l.cell.Nodes {
-		return -1
+		return -1, nil
 	}
-	return leader
+	return leader, status.Voters
 }
+
+// roles returns the nodes' parts in Raft, in an order that the seed chooses.
+func (l *lab) roles(ctx context.Context) (roles, error) {
+	var r roles
+	var voters []string
+	if l.hasLeader() {
+		r.leader, voters = l.raftStatus(ctx, 0)
+	}
+	if r.leader < 0 {
+		return r, errors.New("the cluster has no leader before the fault")
+	}
+
+	for node := range l.cell.Nodes {
+		switch {
+		case node == r.leader:
+		case !l.hasLeader() || slices.Contains(voters, fmt.Sprint("n", node)):
+			r.voters = append(r.voters, node)
+		default:
+			r.nonVoters = append(r.nonVoters, node)
+		}
+	}
+	return r.shuffled(l.newRand(0)), nil
+}
+
+func (l *lab) hasLeader() bool { return l.system.Settled != "" }

@@ -1,9 +1,10 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,38 +16,77 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// latencyPeriod is the time between two subscriptions on one node. It exceeds the slowest
-// SUBSCRIBE, so no request waits for another one from its node, and every node contributes the same
-// number of samples.
-const latencyPeriod = 330 * time.Millisecond
+const latencyOffered = "one client per node subscribes to one new topic after the other: plainly, with `keep`, and with " +
+	"`x_barrier`. It then registers new single-owner procedures, without and with `x_barrier`. Right after each response, " +
+	"a client of every other node publishes or calls. Each of the five modes takes a fifth of the run"
 
-// latencyRun measures SUBSCRIBE in one mode, with one subscriber per node.
-type latencyRun struct {
-	lab        *lab
-	mode       string
-	publishers []*client.Client // by node
-	published  atomic.Int64
-	delivered  atomic.Int64
+// latencyLeadOut lets late events arrive, so that they do not count as missed.
+const latencyLeadOut = 500 * time.Millisecond
+
+// latencyMode is a way to subscribe or register.
+type latencyMode struct {
+	name       string
+	isRegister bool
+	keep       bool
+	hasBarrier bool
 }
 
-// subscribeLatency measures how long SUBSCRIBE takes, and how many events are
-// missed right after SUBSCRIBED: first with the system's default
-// acknowledgement, and then with x_barrier.
-func subscribeLatency(ctx context.Context, l *lab) error {
-	if err := (&latencyRun{lab: l, mode: "plain"}).run(ctx, 0); err != nil {
-		return err
+var latencyModes = []latencyMode{
+	{name: "plain SUBSCRIBE"},
+	{name: "SUBSCRIBE with keep", keep: true},
+	{name: "SUBSCRIBE with x_barrier", hasBarrier: true},
+	{name: "REGISTER", isRegister: true},
+	{name: "REGISTER with x_barrier", isRegister: true, hasBarrier: true},
+}
+
+func (m latencyMode) medianFigure() string { return m.name + ": median" }
+
+func (m latencyMode) missedFigure() string {
+	if m.isRegister {
+		return m.name + ": calls that fail right afterwards"
 	}
-	return (&latencyRun{lab: l, mode: "barrier"}).run(ctx, barrierTime)
+	return m.name + ": events missed right afterwards"
 }
 
-func (r *latencyRun) run(ctx context.Context, barrier time.Duration) error {
+func latencyHeadlines() (headlines []Headline) {
+	for _, m := range latencyModes {
+		for _, figure := range []string{m.medianFigure(), m.missedFigure()} {
+			headlines = append(headlines, Headline{figure, figure})
+		}
+	}
+	return headlines
+}
+
+// latencyRun measures one mode, with one requesting client per node.
+type latencyRun struct {
+	lab     *lab
+	mode    latencyMode
+	senders []*client.Client // by node; they publish and call
+	sent    atomic.Int64
+	arrived atomic.Int64
+}
+
+// requestLatency measures how long SUBSCRIBE and REGISTER take, and how many events and calls are
+// missed right after the response.
+func requestLatency(ctx context.Context, l *lab) error {
+	for _, mode := range latencyModes {
+		if err := (&latencyRun{lab: l, mode: mode}).run(ctx); err != nil {
+			return fmt.Errorf("%s: %w", mode.name, err)
+		}
+	}
+	return nil
+}
+
+// period returns the time between two requests on one node. It exceeds the slowest request, so none
+// waits for another one from its node, and every node contributes the same number of samples.
+func (r *latencyRun) period() time.Duration { return 4*r.lab.cell.Delay + 50*time.Millisecond }
+
+func (r *latencyRun) run(ctx context.Context) error {
 	l := r.lab
-	var subscribers []*client.Client
+	var requesters []*client.Client
 	for node := range l.cell.Nodes {
-		cfg := l.config(node)
-		cfg.SubscribeBarrierTimeout = barrier
-		for _, role := range []*[]*client.Client{&subscribers, &r.publishers} {
-			c, err := client.Dial(ctx, cfg)
+		for _, role := range []*[]*client.Client{&requesters, &r.senders} {
+			c, err := client.Dial(ctx, l.config(node))
 			if err != nil {
 				return err
 			}
@@ -54,69 +94,87 @@ func (r *latencyRun) run(ctx context.Context, barrier time.Duration) error {
 			*role = append(*role, c)
 		}
 	}
+
 	leader := l.leader(ctx)
 	latencies := make([][]float64, l.cell.Nodes)
 	failures := make([]error, l.cell.Nodes)
 	start := time.Since(l.began)
 	var running sync.WaitGroup
-	for node, subscriber := range subscribers {
+	for node, requester := range requesters {
 		running.Go(func() {
-			offset := latencyPeriod * time.Duration(node) / time.Duration(l.cell.Nodes)
-			l.every(ctx, start+offset, latencyPeriod, start+offset+l.cell.For/2, func(k int) {
-				ms, err := r.subscribe(ctx, subscriber, node, k)
+			first := start + r.period()*time.Duration(node)/time.Duration(l.cell.Nodes)
+			l.every(ctx, first, r.period(), first+l.cell.Duration/time.Duration(len(latencyModes)), func(k int) {
+				ms, err := r.request(ctx, requester, node, k)
 				latencies[node] = append(latencies[node], ms)
-				failures[node] = errors.Join(failures[node], err)
+				failures[node] = cmp.Or(failures[node], err)
 			})
 		})
 	}
 	running.Wait()
-	if err := errors.Join(append(failures, task.Pause(ctx, l.cell.Spec.Apart+latencyPeriod))...); err != nil {
+
+	// The last events and calls are still in flight.
+	if err := cmp.Or(append(failures, task.Pause(ctx, r.period()+latencyLeadOut))...); err != nil {
 		return err
 	}
+	l.wg.Wait()
+
 	r.figures(latencies, leader)
 	return nil
 }
 
-// subscribe times one SUBSCRIBE, and then publishes to its topic from every other node.
-func (r *latencyRun) subscribe(ctx context.Context, subscriber *client.Client, node, k int) (ms float64, err error) {
-	topic := fmt.Sprintf("scenario.latency.%s.%d.%d", r.mode, node, k)
+// request times one request, and then uses its URI from every other node.
+func (r *latencyRun) request(ctx context.Context, c *client.Client, node, k int) (ms float64, err error) {
+	uri := fmt.Sprintf("scenario.latency.%d.%d.%d", slices.Index(latencyModes, r.mode), node, k)
+	var custom map[string]any
+	if r.mode.hasBarrier {
+		custom = map[string]any{wamp.OptionBarrier: barrierTime.Milliseconds()}
+	}
+
 	at := r.lab.now()
-	_, err = subscriber.Subscribe(ctx, topic, wamp.Exact, func(client.Event) { r.delivered.Add(1) })
+	if r.mode.isRegister {
+		_, err = c.Register(ctx, uri, &client.RegisterOptions{Custom: custom}, nothing)
+	} else {
+		options := subscribeOptions(r.mode.keep)
+		options.Custom = custom
+		_, err = c.SubscribeWith(ctx, uri, options, func(client.Event) { r.arrived.Add(1) })
+	}
 	ms = (r.lab.now() - at) * 1e3
-	r.lab.raw.Add(raw.Row{
-		Kind: raw.Attempt,
-		T:    at,
-		Node: node + 1,
-		What: r.mode + ": SUBSCRIBE",
-		OK:   err == nil,
-		Ms:   ms,
-	})
-	for other, publisher := range r.publishers {
+
+	for other, sender := range r.senders {
 		if other != node && err == nil {
-			r.published.Add(1)
-			_, err = publisher.Publish(ctx, topic, client.Payload{}, nil)
+			err = r.use(ctx, sender, uri)
 		}
 	}
+
+	r.lab.raw.Add(raw.Row{Kind: raw.Attempt, T: at, Node: node + 1, What: r.mode.name, OK: err == nil, Ms: ms})
 	return ms, err
 }
 
-func (r *latencyRun) figures(latencies [][]float64, leader int) {
-	var all, followers []float64
-	for node, ms := range latencies {
-		all = append(all, ms...)
-		if node != leader {
-			followers = append(followers, ms...)
+// use publishes to a topic or calls a procedure, without waiting for the result.
+func (r *latencyRun) use(ctx context.Context, sender *client.Client, uri string) error {
+	r.sent.Add(1)
+	if !r.mode.isRegister {
+		return publishAndForget(ctx, sender, uri, client.Payload{})
+	}
+
+	r.lab.spawn(func() {
+		if _, err := sender.Call(ctx, uri, client.Payload{}, nil); err == nil {
+			r.arrived.Add(1)
 		}
-	}
+	})
+	return nil
+}
+
+func (r *latencyRun) figures(latencies [][]float64, leader int) {
 	l := r.lab
-	name := r.mode + ": SUBSCRIBED "
-	l.figure(name+"p50", stats.Quantile(all, 0.5), "ms", len(all))
-	l.figure(name+"max", stats.Quantile(all, 1), "ms", len(all))
+	all := slices.Concat(latencies...)
+	l.figure(r.mode.medianFigure(), stats.Quantile(all, 0.5), "ms", len(all))
+	l.figure(r.mode.name+": slowest", stats.Quantile(all, 1), "ms", len(all))
 	if leader >= 0 {
-		l.figure(name+"p50 on the leader", stats.Quantile(latencies[leader], 0.5), "ms", len(latencies[leader]))
-		l.figure(name+"p50 on followers", stats.Quantile(followers, 0.5), "ms", len(followers))
+		onLeader := latencies[leader]
+		l.figure(r.mode.medianFigure()+" on the leader", stats.Quantile(onLeader, 0.5), "ms", len(onLeader))
 	}
-	published := int(r.published.Load())
-	l.figure(r.mode+": missed right after SUBSCRIBED", percent(published-int(r.delivered.Load()), published), "%",
-		published)
+
+	sent := int(r.sent.Load())
+	l.figure(r.mode.missedFigure(), percent(sent-int(r.arrived.Load()), sent), "%", sent)
 }

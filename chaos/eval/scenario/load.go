@@ -135,7 +135,7 @@ func (l *lab) literal(ctx context.Context, clients int, rate float64, duration t
 // literalLoad reproduces the paper's load test, whose clients publish on a 1 ms
 // timer.
 func literalLoad(ctx context.Context, l *lab) error {
-	phase := l.cell.For / 3
+	phase := l.cell.Duration / 3
 	if err := l.literal(ctx, 10, 1000, phase); err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func literalScaling(ctx context.Context, l *lab) error {
 	clients := 2 * l.cell.Nodes
 	r, cpu, err := l.load(ctx, bench.Config{
 		Flow: bench.PubSub, Senders: clients, Receivers: clients, Topics: 1, InFlight: 16, PayloadBytes: payload,
-		Duration: l.cell.For,
+		Duration: l.cell.Duration,
 	}, -1, -1)
 	if err != nil {
 		return err
@@ -171,12 +171,16 @@ func literalMemory(ctx context.Context, l *lab) error {
 			}
 		})
 	})
-	err := l.literal(ctx, 10, 10, l.cell.For)
+	err := l.literal(ctx, 10, 10, l.cell.Duration)
 	stopWaiting()
 	l.wg.Wait()
 	if err != nil {
 		return err
 	}
+
+	// The heaps grow at first.
+	samples = samples[len(samples)*2/3:]
+	pss = pss[len(pss)*2/3:]
 	n := float64(l.cell.Nodes)
 	l.figure("resident, all nodes, median", stats.Quantile(samples, 0.5)/(1<<20), "MiB", len(samples))
 	l.figure("resident, all nodes, most", stats.Quantile(samples, 1)/(1<<20), "MiB", len(samples))

@@ -2,6 +2,8 @@ package scenario
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"runtime"
 	"strings"
@@ -32,18 +34,68 @@ func countCPUs() (n int) {
 	return max(n, runtime.NumCPU())
 }
 
-// idleTime is how long idle samples the machine.
-const idleTime = 200 * time.Millisecond
+// Saturated begins the void reason of a run whose figures show the machine instead of the system.
+const Saturated = "the machine was saturated"
 
-// idle returns the share of the machine's CPU time that is currently idle, in
-// percent. ok is false if that is unknown.
-func idle(ctx context.Context) (percent float64, ok bool) {
-	before := procfs.ReadTicks()
-	if task.Pause(ctx, idleTime) != nil {
-		return 0, false
+var errSaturated = errors.New(Saturated)
+
+const (
+	// minIdlePercent is the share of the CPU time that must stay idle. Below it, requests wait for
+	// a CPU.
+	minIdlePercent = 20
+	// maxForeignPercent is the share that other programs may take from a scenario that fills the
+	// CPUs by itself.
+	maxForeignPercent = 15
+)
+
+// cpuUse is a reading of the machine's CPU time, and of the run's part of it.
+type cpuUse struct {
+	at    time.Time
+	ticks procfs.Ticks
+	own   time.Duration // of the nodes and clients
+}
+
+func (l *lab) readCPUUse() cpuUse {
+	use := cpuUse{at: time.Now(), ticks: procfs.ReadTicks(), own: ownCPU()}
+	if l.cluster != nil {
+		use.own += l.cluster.CPUs()
 	}
-	share, ok := procfs.ReadTicks().IdleSince(before)
-	return 100 * share, ok
+	return use
+}
+
+// checkMachine records the CPU use since an earlier reading, and returns an error if the machine
+// was saturated.
+func (l *lab) checkMachine(before cpuUse) error {
+	after := l.readCPUUse()
+	idle, ok := after.ticks.IdleSince(before.ticks)
+	if !ok {
+		return nil
+	}
+
+	cpus := countCPUs()
+	own := (after.own - before.own).Seconds() / after.at.Sub(before.at).Seconds() / float64(cpus)
+	foreign := max(1-idle-own, 0)
+	l.figure("processors idle during the run", 100*idle, "%", cpus)
+	l.figure("processors used by other programs and runs", 100*foreign, "%", cpus)
+
+	return saturation(100*idle, 100*foreign, l.cell.Spec().saturates)
+}
+
+// IsMachineSaturated samples the machine for a moment, and reports whether runs would be invalid.
+func IsMachineSaturated(ctx context.Context) bool {
+	before := procfs.ReadTicks()
+	task.Pause(ctx, 300*time.Millisecond)
+	idle, ok := procfs.ReadTicks().IdleSince(before)
+	return ok && 100*idle < minIdlePercent
+}
+
+// saturation judges the shares of the machine's CPU time, in percent.
+func saturation(idle, foreign float64, loadSaturates bool) error {
+	if idle >= minIdlePercent || (loadSaturates && foreign <= maxForeignPercent) {
+		return nil
+	}
+	return fmt.Errorf("%w: %.0f %% of its CPU time was idle, and other programs and runs took %.0f %%",
+		errSaturated, idle, foreign)
 }
 
 // ownCPU returns the CPU time of this process, or 0 if it is unknown.

@@ -16,14 +16,8 @@ import (
 func TestComplete(t *testing.T) {
 	dir := t.TempDir()
 	c := Cell{
-		Spec:   Find("L1"),
-		System: "gossip",
-		Nodes:  3,
-		Seed:   2,
-		Repeat: 2,
-		Length: raw.Short,
-		For:    time.Second,
-		Commit: "abc",
+		Scenario: "latency", System: "gossip", Parameters: Parameters{Nodes: 3, Duration: time.Second},
+		Seed: 2, Commit: "abc",
 	}
 	write := func(end func(*raw.Writer) error) {
 		w, err := raw.Create(dir+"/"+c.File(), raw.Header{Commit: "abc", Seed: 2, Seconds: 1})
@@ -64,29 +58,21 @@ func TestSkipped(t *testing.T) {
 	if err := os.WriteFile(system, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	c := Cell{Spec: Find("L1"), System: system, Nodes: 5, Repeat: 1, Length: raw.Short}
+	c := Cell{Scenario: "paper-availability", System: system, Parameters: Parameters{Nodes: 5}}
 	if err := Run(t.Context(), c, dir); !errors.Is(err, systems.ErrMissing) {
 		t.Fatalf("Run with a missing system: %v", err)
 	}
 	r, err := raw.Read(filepath.Join(dir, c.File()))
-	if err != nil || r.Counts() || r.Header.System != "peer" ||
+	if err != nil || r.Counts() || r.Header.System != system ||
 		r.Void != "skipped, peer is not installed; to install it: get peer" {
 		t.Errorf("its file: %+v, %v", r, err)
-	}
-}
-
-// A scenario that needs registrations refuses to run with NATS.
-func TestOtherProtocol(t *testing.T) {
-	c := Cell{Spec: Find("A4"), System: "nats", Nodes: 3, Repeat: 1, Length: raw.Short}
-	if err := Run(t.Context(), c, t.TempDir()); err == nil || errors.Is(err, systems.ErrMissing) {
-		t.Errorf("A4 with nats: %v", err)
 	}
 }
 
 // An outage lasts until the start of its last failed attempt. An attempt that
 // was in flight at a kill is attributed to that kill, not to the previous one.
 func TestRecoveries(t *testing.T) {
-	faults := []fault{{10, byKill}, {20, byStop}}
+	faults := []fault{{10}, {20}}
 	for name, c := range map[string]struct {
 		tries []try
 		want  []float64
@@ -110,10 +96,8 @@ func TestRecoveries(t *testing.T) {
 	}
 }
 
-// A kill that causes a 2 s outage for both clients is reported as 2 s,
-// regardless of the run's length and the attempt rate. Graceful stops are
-// reported separately, and failures before the first fault are not attributed
-// to any.
+// Kills that cause outages of 2 s and 0.5 s are reported as 1.25 s, regardless of the run's length
+// and the attempt rate. Failures before the first fault are not attributed to any.
 func TestLost(t *testing.T) {
 	for _, c := range []struct{ over, period float64 }{{20, 1}, {110, 1}, {20, 0.25}} {
 		var tries []try
@@ -122,15 +106,8 @@ func TestLost(t *testing.T) {
 			down := (at >= 10 && at < 12) || (at >= 15 && at < 15.5) || at < 1
 			tries = append(tries, try{at, 0.5, !down})
 		}
-		faults := []fault{{10, byKill}, {14.9, byStop}}
-		if s, n := lost(tries, faults, byKill, c.over); math.Abs(s-2) > 1e-9 || n != 1 {
-			t.Errorf("%+v: %v s lost by %d kills", c, s, n)
-		}
-		if s, n := lost(tries, faults, byStop, c.over); math.Abs(s-0.5) > 1e-9 || n != 1 {
-			t.Errorf("%+v: %v s lost by %d stops", c, s, n)
-		}
-		if _, n := lost(tries, faults[:1], byStop, c.over); n != 0 {
-			t.Errorf("%+v: %d stops, want 0", c, n)
+		if s := lost(tries, []fault{{10}, {14.9}}, c.over); math.Abs(s-1.25) > 1e-9 {
+			t.Errorf("%+v: %v s lost per kill, want 1.25", c, s)
 		}
 	}
 }
@@ -155,5 +132,46 @@ func TestLate(t *testing.T) {
 	x := tally{of: map[string][]try{"connect": {{0, 1000.2, false}, {1, 0.2, false}, {2, 999, true}}}}
 	if n := x.late(); n != 1 {
 		t.Errorf("%d are late", n)
+	}
+}
+
+// A retry replaces neither the first failure nor the second.
+func TestKeepFailure(t *testing.T) {
+	dir := t.TempDir()
+	c := Cell{Scenario: "latency", System: "gossip", Commit: "abc"}
+	for _, void := range []string{"first", "second", ""} {
+		w, err := raw.Create(filepath.Join(dir, c.File()), c.header())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(w.End(void), c.KeepFailure(dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	var reasons []string
+	for _, r := range c.Results(dir) {
+		reasons = append(reasons, r.Void)
+	}
+	if want := []string{"first", "second", ""}; !slices.Equal(reasons, want) {
+		t.Errorf("the runs have the reasons %q, want %q", reasons, want)
+	}
+}
+
+func TestSaturation(t *testing.T) {
+	for name, c := range map[string]struct {
+		idle, foreign float64
+		loadSaturates bool
+		isValid       bool
+	}{
+		"idle machine":                        {idle: 85, foreign: 12, isValid: true},
+		"busy machine":                        {idle: 0, foreign: 97},
+		"too many nodes for a light load":     {idle: 5, foreign: 1},
+		"saturating load":                     {idle: 2, foreign: 3, loadSaturates: true, isValid: true},
+		"saturating load beside another load": {idle: 0, foreign: 40, loadSaturates: true},
+	} {
+		if err := saturation(c.idle, c.foreign, c.loadSaturates); (err == nil) != c.isValid {
+			t.Errorf("%s: got %v, want valid: %v", name, err, c.isValid)
+		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 // settings describes the configuration of a run's nodes. Whatever the command does not set has its
 // default.
-func settings(s *systems.System, spec *Spec) map[string]string {
-	command := slices.Concat(s.Command, spec.Options)
-	if spec.Apart > 0 {
+func settings(s *systems.System, c *Cell) map[string]string {
+	command := slices.Concat(s.Command, c.Spec().options)
+	if c.Delay > 0 {
 		command = append(command, s.Behind...)
 	}
 	all := map[string]string{"command": strings.Join(command, " ")}

@@ -11,18 +11,20 @@ import (
 	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/wamp"
 )
 
 const (
-	// faultLeadIn precedes a fault. It lets the nodes earn the allowance of a healthy peer, without
-	// which gossip would wait less long for the node that is hit.
-	faultLeadIn = 2500 * time.Millisecond
-	// A share of sidesJitter, which the seed selects, follows faultLeadIn. It varies the phase of
-	// the cut against heartbeats and lease renewals.
-	sidesJitter = time.Second
+	// sidesLeadIn is how long the clients run before the fault, to show that the cluster works.
+	sidesLeadIn = 1500 * time.Millisecond
+	// maxFaultJitter bounds a further wait, which the seed selects. It varies the phase of the
+	// fault against heartbeats and lease renewals.
+	maxFaultJitter = time.Second
 	// sidesLeadOut is how long the clients run after the heal.
 	sidesLeadOut = 6 * time.Second
+	// sidesOverhead is the usual duration of a run in addition to its partition.
+	sidesOverhead = 13 * time.Second
+	// minSidesDuration leaves time for requests that end before the heal.
+	minSidesDuration = requestTimeout + time.Second
 	// probeEvery is the period of each side's calls and events, and of a callee's attempts to
 	// register.
 	probeEvery = 100 * time.Millisecond
@@ -34,9 +36,10 @@ const (
 
 	ownedProcedure = "scenario.sides.owned"
 	sidesTopic     = "scenario.sides.events"
-	sidesOffered   = "Each side has a callee that tries to own the same procedure, and on another node a caller and a publisher, with 10 " +
-		"requests per second each and a 1 s timeout. Each side also has a subscriber from before the fault. Until 6 s before the heal, " +
-		"each side gets 4 new subscriptions and 4 new registrations per second, with a 6 s timeout"
+	keptTopic      = "scenario.sides.kept"
+	sidesOffered   = "each side has a callee that tries to own the same procedure, and a caller and two publishers with 10 " +
+		"requests per second each. It also has a plain and a kept subscriber from before the fault. Until 6 s before the heal, " +
+		"each side gets 4 new plain subscriptions, kept subscriptions and registrations per second, with a 6 s timeout"
 )
 
 // The names of the two sides, and of their callees. The first callee owns the procedure before the
@@ -49,41 +52,41 @@ var (
 // layout is a partition, and the places of the clients in it.
 type layout struct {
 	groups [][]int // the nodes that stay connected to each other
-	// on each side, the callee and the subscriber use the first node, and the caller and the
-	// publisher the second
+	// on each side, the callee and the subscribers use the first node, and the caller and the
+	// publishers the second, if there is one
 	sides [2][]int
 }
 
-// A layoutFunc chooses a layout for five nodes. followers are the nodes other than the leader, in
-// random order.
-type layoutFunc func(leader int, followers []int, seed uint64) layout
+// A layoutFunc chooses the layout of a run.
+type layoutFunc func(c *Cell, r roles) layout
 
-func ownerInMinority(leader int, followers []int, seed uint64) layout {
-	order := append(slices.Clone(followers), leader)
-	if seed%2 == 1 {
-		order = slices.Insert(slices.Clone(followers), 1, leader)
-	}
-	return layout{groups: [][]int{order[:2], order[2:]}, sides: [2][]int{order[:2], order[2:]}}
+// ownerOnFirstSide puts the clients on the first two sides of the cell's split. The seeds take
+// turns to put the leader on each side.
+func ownerOnFirstSide(c *Cell, r roles) layout {
+	groups := c.Split.groups(r, int(c.Seed-1)%len(c.Split.Sizes()))
+	return layout{groups: groups, sides: [2][]int{groups[0], groups[1]}}
 }
 
-func noMajority(leader int, followers []int, seed uint64) layout {
-	order := slices.Insert(slices.Clone(followers), int(seed%5), leader)
-	return layout{groups: [][]int{order[:2], order[2:4], order[4:]}, sides: [2][]int{order[:2], order[2:4]}}
+func leaderAlone(_ *Cell, r roles) layout {
+	followers := r.followers()
+	half := len(followers) / 2
+	return layout{groups: [][]int{{r.leader}, followers}, sides: [2][]int{followers[:half], followers[half:]}}
 }
 
-func leaderLost(leader int, followers []int, _ uint64) layout {
-	return layout{groups: [][]int{{leader}, followers}, sides: [2][]int{followers[:2], followers[2:]}}
+func (l *lab) faultJitter() time.Duration {
+	return time.Duration(l.newRand(1).Int64N(int64(maxFaultJitter)))
 }
 
 // sidesRun is a run with one partition, and the same clients on two sides.
 type sidesRun struct {
-	lab     *lab
-	layout  layout
-	leader  int // when the layout was chosen; -1 for a system without one
-	clients []*client.Client
-	senders [2]*client.Client // each side's caller and publisher
-	callees [2]*client.Client
-	revoked [2]chan struct{}
+	lab            *lab
+	layout         layout
+	leader         int // when the layout was chosen; -1 for a system without one
+	clients        []*client.Client
+	senders        [2]*client.Client // each side's caller and plain publisher
+	keptPublishers [2]*client.Client
+	callees        [2]*client.Client
+	revoked        [2]chan struct{}
 
 	mu  sync.Mutex
 	log sidesLog
@@ -93,17 +96,13 @@ type sidesRun struct {
 // clients get. The clients stay on their nodes.
 func twoSides(choose layoutFunc) func(context.Context, *lab) error {
 	return func(ctx context.Context, l *lab) error {
-		if l.cell.For <= requestTimeout {
-			return fmt.Errorf("the fault must last longer than the request timeout of %v", requestTimeout)
+		r, err := l.roles(ctx)
+		if err != nil {
+			return err
 		}
+
 		leader := l.leader(ctx)
-		if leader < 0 && l.system.Settled != "" {
-			return errors.New("the cluster has no leader before the fault")
-		}
-		first := max(leader, 0) // without a leader, the first node takes its place in the layout
-		random := l.newRand(0)
-		followers := slices.DeleteFunc(random.Perm(l.cell.Nodes), func(i int) bool { return i == first })
-		s := &sidesRun{lab: l, leader: leader, layout: choose(first, followers, l.cell.Seed)}
+		s := &sidesRun{lab: l, leader: leader, layout: choose(&l.cell, r)}
 		defer s.close()
 		if err := s.open(ctx); err != nil {
 			return err
@@ -111,7 +110,7 @@ func twoSides(choose layoutFunc) func(context.Context, *lab) error {
 		if leader >= 0 {
 			l.flag("leader on the owner side", slices.Contains(s.layout.sides[0], leader))
 		}
-		if err := s.run(ctx, faultLeadIn+time.Duration(random.Int64N(int64(sidesJitter)))); err != nil {
+		if err := s.run(ctx, sidesLeadIn+l.faultJitter()); err != nil {
 			return err
 		}
 		s.mu.Lock()
@@ -148,16 +147,23 @@ func (s *sidesRun) open(ctx context.Context) error {
 			return err
 		}
 		s.callees[side] = callee
-		if _, err := callee.Subscribe(ctx, sidesTopic, wamp.Exact, func(e client.Event) {
-			s.receive(side, e)
+		if _, err := callee.SubscribeWith(ctx, sidesTopic, subscribeOptions(false), func(e client.Event) {
+			s.receive(side, false, e)
 		}); err != nil {
 			return err
 		}
-		s.senders[side], err = s.dial(ctx, nodes[1], nil)
-		if err != nil {
+		if err := s.subscribeWithKeep(ctx, side); err != nil {
 			return err
 		}
+
+		for _, sender := range []**client.Client{&s.senders[side], &s.keptPublishers[side]} {
+			*sender, err = s.dial(ctx, nodes[min(1, len(nodes)-1)], nil)
+			if err != nil {
+				return err
+			}
+		}
 	}
+
 	if err := s.register(ctx, 0); err != nil {
 		return err
 	}
@@ -172,6 +178,20 @@ func (s *sidesRun) open(ctx context.Context) error {
 	return nil
 }
 
+func (s *sidesRun) subscribeWithKeep(ctx context.Context, side int) error {
+	c, err := s.dial(ctx, s.layout.sides[side][0], nil)
+	if err != nil {
+		return err
+	}
+
+	options := subscribeOptions(true)
+	options.OnGap = func(gap client.Gap) {
+		s.record(probe{side: side, kind: gapNotice, at: s.lab.now(), ok: true, outcome: gap.Reason})
+	}
+	_, err = c.SubscribeWith(ctx, keptTopic, options, func(e client.Event) { s.receive(side, true, e) })
+	return err
+}
+
 func (s *sidesRun) close() { task.CloseAll(s.clients) }
 
 // run starts the clients, cuts the network and heals it. It returns when the clients have finished.
@@ -181,7 +201,7 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 	defer l.wg.Wait()
 	defer cancel()
 	l.began = time.Now()
-	healAt := leadIn + l.cell.For
+	healAt := leadIn + l.cell.Duration
 	end := healAt + sidesLeadOut
 	for side := range s.layout.sides {
 		l.spawn(func() { s.keepRegistering(ctx, side) })
@@ -201,6 +221,7 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 			l.every(ctx, time.Since(l.began), requestEvery, lastRequest, func(k int) {
 				name := fmt.Sprintf("scenario.sides.new.%d.%d", side, k)
 				l.spawn(func() { s.request(ctx, side, subscribeRequest, name) })
+				l.spawn(func() { s.request(ctx, side, keepRequest, name+".kept") })
 				l.spawn(func() { s.request(ctx, side, registerRequest, name) })
 			})
 			s.request(ctx, side, contestedRequest, "scenario.sides.contested")
@@ -293,17 +314,20 @@ func (s *sidesRun) publish(ctx context.Context, side, tick int) {
 	s.mu.Lock()
 	s.log.published(side, tick, s.lab.now())
 	s.mu.Unlock()
-	s.senders[side].Publish(ctx, sidesTopic, client.Args(side, tick), nil) // a failure shows as a missing event
+
+	// A failure shows as a missing event.
+	publishAndForget(ctx, s.senders[side], sidesTopic, client.Args(side, tick))
+	s.keptPublishers[side].Publish(ctx, keptTopic, client.Args(side, tick), &client.PublishOptions{Once: true})
 }
 
-func (s *sidesRun) receive(side int, e client.Event) {
+func (s *sidesRun) receive(side int, isKept bool, e client.Event) {
 	var from, tick int
 	if e.Payload.Decode(&from, &tick) != nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.log.received(from, side, tick, s.lab.now())
+	s.log.received(eventKey{from, side, tick, isKept}, s.lab.now())
 }
 
 // request makes one new subscription or registration. It uses a session of its own, so that no
@@ -318,8 +342,7 @@ func (s *sidesRun) request(ctx context.Context, side int, kind, name string) {
 	if err == nil {
 		defer c.Close()
 		if kind == subscribeRequest || kind == keepRequest {
-			_, err = c.SubscribeWith(ctx, name, &client.SubscribeOptions{Match: wamp.Exact, Keep: kind == keepRequest},
-				func(client.Event) {})
+			_, err = c.SubscribeWith(ctx, name, subscribeOptions(kind == keepRequest), func(client.Event) {})
 		} else {
 			_, err = c.Register(ctx, name, nil, nothing)
 		}

@@ -19,6 +19,8 @@ const (
 	contestedRequest = "contested REGISTER" // both sides register the same new procedure
 	sameSideEvent    = "events same side"
 	crossingEvent    = "events across"
+	keptEvent        = "kept events across"
+	gapNotice        = "gap notices"
 	grantNotice      = "procedure granted"
 	revocationNotice = "procedure revoked"
 )
@@ -38,7 +40,10 @@ type probe struct {
 	outcome string // the callee that answered, the URI of an error, or timeoutOutcome
 }
 
-type eventKey struct{ from, to, tick int }
+type eventKey struct {
+	from, to, tick int
+	isKept         bool
+}
 
 // sidesLog holds the observations of a sidesRun, and turns them into raw rows.
 type sidesLog struct {
@@ -47,23 +52,23 @@ type sidesLog struct {
 	events          map[eventKey]int // indexes into probes
 }
 
-// published records an event as missing on both sides, until it is received.
+// published records the events of a tick as missing, until they are received.
 func (l *sidesLog) published(from, tick int, at float64) {
 	if l.events == nil {
 		l.events = map[eventKey]int{}
 	}
-	for to := range sideNames {
-		kind := crossingEvent
-		if to == from {
-			kind = sameSideEvent
-		}
-		l.events[eventKey{from, to, tick}] = len(l.probes)
+
+	expect := func(to int, kind string) {
+		l.events[eventKey{from, to, tick, kind == keptEvent}] = len(l.probes)
 		l.probes = append(l.probes, probe{side: to, kind: kind, at: at})
 	}
+	expect(from, sameSideEvent)
+	expect(1-from, crossingEvent)
+	expect(1-from, keptEvent)
 }
 
-func (l *sidesLog) received(from, to, tick int, at float64) {
-	if i, ok := l.events[eventKey{from, to, tick}]; ok && !l.probes[i].ok {
+func (l *sidesLog) received(event eventKey, at float64) {
+	if i, ok := l.events[event]; ok && !l.probes[i].ok {
 		l.probes[i].ok = true
 		l.probes[i].ms = (at - l.probes[i].at) * 1e3
 	}
@@ -127,15 +132,19 @@ func (l *sidesLog) rows() []raw.Row {
 		calls := l.sinceCut(side, callRequest)
 		f.share(name+": calls answered", l.duringFault(side, callRequest), succeeded)
 		f.add(name+": call outage", float64(len(calls)-count(calls, succeeded))*probeEvery.Seconds(), "s", len(calls))
-		for _, kind := range []string{subscribeRequest, registerRequest} {
+		for _, kind := range []string{subscribeRequest, keepRequest, registerRequest} {
 			requestFigures(&f, name+": "+kind, l.sinceCut(side, kind))
 		}
-		for _, kind := range []string{sameSideEvent, crossingEvent} {
+		for _, kind := range []string{sameSideEvent, crossingEvent, keptEvent} {
 			events := l.duringFault(side, kind)
 			f.share(name+": "+kind+", within 1 s", events, func(p probe) bool {
 				return p.ok && p.ms <= float64(attemptTimeout.Milliseconds())
 			})
 			f.share(name+": "+kind+", by the end", events, succeeded)
+		}
+		f.add(name+": "+gapNotice, float64(len(l.sinceCut(side, gapNotice))), "", 1)
+		if seconds, ok := l.crossingDelay(side); ok {
+			f.add(name+": events cross again after", seconds, "s", 1)
 		}
 	}
 	f.add("fault lasted", l.healedAt-l.cutAt, "s", 1)
@@ -152,6 +161,17 @@ func (l *sidesLog) rows() []raw.Row {
 		})
 	}
 	return f
+}
+
+// crossingDelay returns the seconds from the heal until a side got a plain event that the other
+// side published after the heal.
+func (l *sidesLog) crossingDelay(side int) (seconds float64, ok bool) {
+	for _, p := range l.sinceCut(side, crossingEvent) {
+		if p.ok && p.at >= l.healedAt {
+			return p.at + p.ms/1e3 - l.healedAt, true
+		}
+	}
+	return 0, false
 }
 
 // ownerFigures adds the figures about the ownership of procedures.

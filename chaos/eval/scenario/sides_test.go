@@ -40,9 +40,10 @@ func TestSidesFigures(t *testing.T) {
 			add(p, 1, errs[side])
 		}
 		g.published(1, tick, at)
-		g.received(1, 1, tick, at+0.01)
+		g.received(eventKey{1, 1, tick, false}, at+0.01)
+		g.received(eventKey{1, 0, tick, true}, max(at, 12.2))
 		if at < 2 || at >= 6.5 {
-			g.received(1, 0, tick, 12.2)
+			g.received(eventKey{1, 0, tick, false}, max(at, 12.2))
 		}
 	}
 	add(probe{side: 1, kind: grantNotice, at: 5}, 0, nil)
@@ -70,6 +71,8 @@ func TestSidesFigures(t *testing.T) {
 		"owner side: SUBSCRIBE error p50":                    5000,
 		"other side: events same side, within 1 s":           100,
 		"owner side: events across, within 1 s":              0,
+		"owner side: kept events across, by the end":         100,
+		"owner side: events cross again after":               0.2,
 		"owner side: events across, by the end":              50,
 	} {
 		if got, ok := run.Figure(name); !ok || math.Abs(got.Value-want) > 1e-9 {
@@ -85,19 +88,39 @@ func TestSidesFigures(t *testing.T) {
 	}
 }
 
-func TestLayouts(t *testing.T) {
-	const leader = 2
-	for seed := uint64(1); seed <= 5; seed++ {
-		followers := []int{4, 0, 3, 1}
-		for _, choose := range []layoutFunc{ownerInMinority, noMajority, leaderLost} {
-			if got := slices.Sorted(slices.Values(slices.Concat(choose(leader, followers,
-				seed).groups...))); !slices.Equal(got, []int{0, 1, 2, 3, 4}) {
-				t.Errorf("seed %d: the groups hold the nodes %v", seed, got)
-			}
+// Every node is on one side, and Raft's quorum is where the majority of the nodes is.
+func TestGroups(t *testing.T) {
+	splits := []Split{"3/2", "1/6", "1/1/1/4"}
+	for nodes := 3; nodes <= 15; nodes++ {
+		splits = append(splits, minorityAndMajority(nodes), threeMinorities(nodes))
+	}
+
+	for _, split := range splits {
+		nodes := split.nodes()
+		voters := 3
+		if nodes >= 5 {
+			voters = 5
 		}
-		minority := ownerInMinority(leader, followers, seed).sides[0]
-		if len(minority) != 2 || slices.Contains(minority, leader) != (seed%2 == 1) {
-			t.Errorf("seed %d: the minority is %v", seed, minority)
+		all := make([]int, nodes)
+		for node := range all {
+			all[node] = node
+		}
+
+		for leaderSide := range split.Sizes() {
+			groups := split.groups(roles{leader: 0, voters: all[1:voters], nonVoters: all[voters:]}, leaderSide)
+
+			if got := slices.Sorted(slices.Values(slices.Concat(groups...))); !slices.Equal(got, all) {
+				t.Errorf("%s: the sides are %v, want each node once", split, groups)
+			}
+			if leaderSide < 2 && !slices.Contains(groups[leaderSide], 0) {
+				t.Errorf("%s: the sides are %v, want the leader on side %d", split, groups, leaderSide)
+			}
+			for side, group := range groups {
+				votes := len(slices.DeleteFunc(slices.Clone(group), func(node int) bool { return node >= voters }))
+				if len(group) != split.Sizes()[side] || (2*votes > voters) != (2*len(group) > nodes) {
+					t.Errorf("%s: side %v has %d of %d voters", split, group, votes, voters)
+				}
+			}
 		}
 	}
 }

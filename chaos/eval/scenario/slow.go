@@ -2,16 +2,13 @@ package scenario
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/internal/wamp"
 )
 
 const (
@@ -25,13 +22,14 @@ const (
 	// slowThinkTime follows each awaited request, so that its client does not saturate a CPU.
 	slowThinkTime = 10 * time.Millisecond
 
-	slowOffered = "it is paused for 200 of every 220 ms. Every 47 ms, one of the two healthy nodes gets a SUBSCRIBE and a " +
-		"REGISTER from new sessions, with a 6 s timeout. Right after SUBSCRIBED, clients of the other healthy node and of the " +
+	slowOffered = "the slow node is paused for 200 of every 220 ms. Every 47 ms, one of two healthy nodes gets a plain SUBSCRIBE, " +
+		"one with `keep` and a REGISTER from new sessions, with a 6 s timeout. Right after the plain SUBSCRIBED, " +
+		"clients of the other healthy node and of the " +
 		"slow node publish to the topic. Each healthy node also has a client that awaits one SUBSCRIBE after the other, " +
 		"with 10 ms between them"
 )
 
-// slowRun is a run with one slow node and two healthy ones.
+// slowRun is a run with one slow node, and clients on two healthy ones.
 type slowRun struct {
 	lab        *lab
 	slow       int
@@ -48,10 +46,6 @@ type slowRun struct {
 // clients of the other nodes get. The first node takes the leader's part in a system without one.
 func slowNode(isLeader bool) func(context.Context, *lab) error {
 	return func(ctx context.Context, l *lab) error {
-		if l.cell.Nodes != 3 {
-			return errors.New("the scenario needs three nodes")
-		}
-
 		s := &slowRun{lab: l}
 		defer func() { task.CloseAll(s.clients) }()
 		for node := range l.cell.Nodes {
@@ -61,20 +55,20 @@ func slowNode(isLeader bool) func(context.Context, *lab) error {
 			}
 			s.publishers = append(s.publishers, publisher)
 		}
-		if err := l.pauseUntil(ctx, faultLeadIn); err != nil {
+
+		r, err := l.roles(ctx)
+		if err != nil {
 			return err
 		}
-
-		leader := l.leader(ctx)
-		if leader < 0 && l.system.Settled != "" {
-			return errors.New("the cluster has no leader before the fault")
+		followers := r.followers()
+		if isLeader {
+			s.slow = r.leader
+			s.healthy = followers[:2]
+		} else {
+			s.slow = followers[0]
+			s.healthy = []int{r.leader, followers[1]}
 		}
-		s.slow = max(leader, 0)
-		if !isLeader {
-			s.slow = (s.slow + 1 + int(l.cell.Seed%2)) % l.cell.Nodes
-		}
-		s.healthy = slices.DeleteFunc([]int{0, 1, 2}, func(node int) bool { return node == s.slow })
-		s.log = slowLog{seconds: l.cell.For.Seconds(), slow: s.slow, firstLeader: leader}
+		s.log = slowLog{seconds: l.cell.Duration.Seconds(), slow: s.slow, firstLeader: l.leader(ctx)}
 
 		return s.run(ctx)
 	}
@@ -93,8 +87,9 @@ func (s *slowRun) run(ctx context.Context) error {
 	for _, node := range s.healthy {
 		l.spawn(func() { s.subscribeInTurn(ctx, node) })
 	}
-	l.every(ctx, 0, slowProbeEvery, l.cell.For, func(tick int) {
+	l.every(ctx, 0, slowProbeEvery, l.cell.Duration, func(tick int) {
 		l.spawn(func() { s.subscribeAndPublish(ctx, tick) })
+		l.spawn(func() { s.subscribeWithKeep(ctx, tick) })
 		l.spawn(func() { s.register(ctx, tick) })
 	})
 	l.wg.Wait()
@@ -141,7 +136,7 @@ func (s *slowRun) fail(err error) {
 // throttle pauses and resumes the slow node. It times each phase from its start, so that a delay of
 // this process does not take away the node's time to run.
 func (s *slowRun) throttle(ctx context.Context) {
-	for ctx.Err() == nil && time.Since(s.lab.began) < s.lab.cell.For {
+	for ctx.Err() == nil && time.Since(s.lab.began) < s.lab.cell.Duration {
 		s.fail(s.lab.cluster.Pause(s.slow))
 		task.Pause(ctx, slowPause)
 
@@ -152,7 +147,7 @@ func (s *slowRun) throttle(ctx context.Context) {
 
 // watchLeader records the leaders that a healthy node reports.
 func (s *slowRun) watchLeader(ctx context.Context) {
-	s.lab.every(ctx, 0, slowProbeEvery, s.lab.cell.For, func(int) {
+	s.lab.every(ctx, 0, slowProbeEvery, s.lab.cell.Duration, func(int) {
 		leader := s.lab.leaderKnownTo(ctx, s.healthy[0])
 
 		s.mu.Lock()
@@ -184,9 +179,9 @@ func (s *slowRun) subscribeInTurn(ctx context.Context, node int) {
 		return
 	}
 
-	for k := 0; ctx.Err() == nil && time.Since(s.lab.began) < s.lab.cell.For; k++ {
+	for k := 0; ctx.Err() == nil && time.Since(s.lab.began) < s.lab.cell.Duration; k++ {
 		s.request(ctx, awaitedRequest, func(ctx context.Context) error {
-			_, err := c.Subscribe(ctx, fmt.Sprintf("scenario.slow.awaited.%d.%d", node, k), wamp.Exact,
+			_, err := c.SubscribeWith(ctx, fmt.Sprintf("scenario.slow.awaited.%d.%d", node, k), subscribeOptions(false),
 				func(client.Event) {})
 			return err
 		})
@@ -204,6 +199,20 @@ func (s *slowRun) register(ctx context.Context, tick int) {
 
 	s.request(ctx, registerRequest, func(ctx context.Context) error {
 		_, err := c.Register(ctx, fmt.Sprint("scenario.slow.procedure.", tick), nil, nothing)
+		return err
+	})
+}
+
+func (s *slowRun) subscribeWithKeep(ctx context.Context, tick int) {
+	c, err := s.dial(ctx, s.healthy[tick%2])
+	if err != nil {
+		s.fail(err)
+		return
+	}
+
+	s.request(ctx, keepRequest, func(ctx context.Context) error {
+		_, err := c.SubscribeWith(ctx, fmt.Sprint("scenario.slow.kept.", tick), subscribeOptions(true),
+			func(client.Event) {})
 		return err
 	})
 }
@@ -229,7 +238,7 @@ func (s *slowRun) subscribeAndPublish(ctx context.Context, tick int) {
 		}
 	}
 	isSubscribed := s.request(ctx, subscribeRequest, func(ctx context.Context) error {
-		_, err := c.Subscribe(ctx, topic, wamp.Exact, receive)
+		_, err := c.SubscribeWith(ctx, topic, subscribeOptions(false), receive)
 		return err
 	})
 	if !isSubscribed {

@@ -95,7 +95,7 @@ func (l *slowLog) addFigures(f *figureRows, prefix string, from float64) {
 	}
 	failed := func(p probe) bool { return !p.ok }
 
-	for _, kind := range []string{subscribeRequest, registerRequest} {
+	for _, kind := range []string{subscribeRequest, keepRequest, registerRequest} {
 		var ms []float64
 		for _, p := range slices.DeleteFunc(probesOf(kind), failed) {
 			ms = append(ms, p.ms)
@@ -109,7 +109,7 @@ func (l *slowLog) addFigures(f *figureRows, prefix string, from float64) {
 
 	awaited := count(probesOf(awaitedRequest), succeeded)
 	f.add(prefix+"awaited requests per second", float64(awaited)/awaitingClients/(l.seconds-from), "1/s", awaited)
-	f.share(prefix+"requests failed", probesOf(subscribeRequest, registerRequest, awaitedRequest), failed)
+	f.share(prefix+"requests failed", probesOf(subscribeRequest, keepRequest, registerRequest, awaitedRequest), failed)
 
 	for _, kind := range []string{healthyNodeEvent, slowNodeEvent} {
 		f.share(prefix+kind+" missed", probesOf(kind), failed)

@@ -6,225 +6,279 @@ import (
 	"time"
 )
 
-// Spec describes a scenario. Without a Short duration, its short runs last as
-// long as full ones.
+// Spec describes a scenario.
 type Spec struct {
-	ID      string
-	Title   string
-	Asks    string   // the question that it answers
-	Offered string   // a description of the load
-	Note    string   // optional notes on interpreting the figures
-	Systems []string // the systems that it runs with
-	Nodes   []int    // the cluster sizes of a full run, for systems without a fixed size
-	Few     []int    // the cluster sizes of a short run; nil means Nodes
-	Only    string   // a system that runs only with the first cluster size
-	Short   time.Duration
-	Full    time.Duration
-	Repeats int      // repetitions in a full run
-	Pinned  bool     // each node gets its own CPU if there are enough, or else all share one; clients get the rest
-	Network bool     // runs in a partitionable network
-	Beside  []string // systems that run concurrently, because their clients mostly idle and their nodes start quickly
-	Memory  bool     // its report shows memory over time
-	Sweeps  []string // figures that its report plots against the cluster size
-	run     func(context.Context, *lab) error
+	Name      string
+	Summary   string     // one sentence, for the help text and the report
+	Offered   string     // a description of the load
+	Headlines []Headline // the figures that summaries and charts show
 
-	Options []string      // extra command-line arguments for the nodes
-	Apart   time.Duration // the round-trip delay added between nodes, if any
+	// The published runs are all combinations of these values. Delays may be nil.
+	Systems   []string
+	Nodes     []int
+	Delays    []time.Duration
+	Durations []time.Duration
+	Repeats   int
+
+	Pinned   bool // each node gets its own CPU if there are enough, or else all share one; clients get the rest
+	Network  bool // runs in a partitionable network
+	Memory   bool // its report shows memory over time
+	IsStatic bool // measures no running cluster, so it takes no parameters and needs no idle machine
+
+	run          func(context.Context, *lab) error
+	options      []string              // extra command-line arguments for the nodes
+	defaultSplit func(nodes int) Split // nil if the scenario takes no split
+	takesDelay   bool
+	takesNATS    bool
+	saturates    bool // its own load fills the CPUs
+	minNodes     int
+	minDuration  time.Duration
+	overhead     time.Duration // the usual duration of a run in addition to its load
+	// concurrentNodes is how many nodes may run at a time, if the runs mostly wait. With 0, each
+	// run is alone.
+	concurrentNodes int
+}
+
+// Headline is one of a scenario's main figures.
+type Headline struct {
+	Label  string
+	Figure string // the name in the raw results
+}
+
+// The built-in systems that the published runs use most.
+const (
+	gossip       = "gossip"
+	gossipNoWait = "gossip-barrier-off"
+	hybrid       = "hybrid"
+	raft         = "raft-etcd"
+	raftPatient  = "raft-etcd-1s"
+	raftLease    = "raft-lease"
+)
+
+func seconds(values ...int) (durations []time.Duration) {
+	for _, v := range values {
+		durations = append(durations, time.Duration(v)*time.Second)
+	}
+	return durations
+}
+
+var slowHeadlines = []Headline{
+	{"plain SUBSCRIBE, median", "SUBSCRIBE p50"},
+	{"SUBSCRIBE with keep, median", "SUBSCRIBE with keep p50"},
+	{"REGISTER, median", "REGISTER p50"},
+	{"plain: events missed from a healthy node", "events from a healthy node missed"},
+	{"plain: events missed from the slow node", "events from the slow node missed"},
 }
 
 // All lists the scenarios in report order.
 var All = []*Spec{
 	{
-		ID:      "L1",
-		Title:   "Connection availability (2019 paper)",
-		Asks:    "How many connection attempts succeed while nodes are killed one at a time?",
-		Offered: "10 clients, each of which opens and closes a session once per second, with a 1 s timeout",
-		Note:    "The draft paper (June 2019, different hardware, first node never killed) reports 100 % for Emitter, 88.44 % for Crossbar and 1.22 % for Autobahnkreuz. Autobahnkreuz failed 6 s after the clients started, long before the first kill.",
-		Systems: []string{"gossip", "raft", "raft-lan", "raft-paper", "nats", "single"},
-		Nodes:   []int{5},
-		Short:   20 * time.Second,
-		Full:    150 * time.Second,
-		Repeats: 1,
-		run:     literalAvailability,
-		Beside:  []string{"gossip", "raft", "raft-lan", "raft-paper", "nats", "single"},
+		Name:    "two-owners",
+		Summary: "A partition separates a procedure's owner from the majority, where another callee wants it.",
+		Offered: sidesOffered,
+		Headlines: []Headline{
+			{"both owners answer calls for", "both owners answer"},
+			{"calls on the owner's side fail for", "owner side: call outage"},
+			{"calls on the other side fail for", "other side: call outage"},
+			{"SUBSCRIBE accepted on the owner's side", "owner side: SUBSCRIBE accepted"},
+		},
+		Systems: []string{gossip, hybrid, raft, raftLease, "raft-lan"},
+		Nodes:   []int{5}, Durations: seconds(14), Repeats: 5,
+		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: minorityAndMajority, takesDelay: true,
+		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 45,
 	},
 	{
-		ID:      "R1",
-		Title:   "Convergence after a partition",
-		Asks:    "How much time and traffic do the routing tables need to converge after a partition with many changes?",
-		Offered: "50,000 subscriptions, then a 1/2 split and a burst of 100,000 changes: 50,000 new subscriptions and 50,000 removals, on the nodes that accept them. The cluster then idles until the partition heals. The tables have converged when all nodes report the same digest, and events from each side reach 100 old and new subscriptions on each node of the other side",
-		Note:    "The partition is as short as the changes allow, because idle time does not change the tables. For a one-hour partition, run `kleeblatt-chaos run --scenario R1 --system gossip --duration 1h --out DIR`. Both protocols then transfer full state instead of changes: gossip drops the other side's entries after 10 minutes, and the Raft library compacts its log after 2 to 4 minutes.",
-		Systems: []string{"gossip", "raft-lan"},
-		Nodes:   []int{3},
-		Short:   10 * time.Second,
-		Full:    15 * time.Second,
-		Repeats: 1,
-		Network: true,
-		run:     apart,
+		Name:    "long-partition",
+		Summary: "Partitions of several lengths show whether the other side's events arrive afterwards.",
+		Offered: sidesOffered,
+		Headlines: []Headline{
+			{"plain: the other side's events arrive", "owner side: events across, by the end"},
+			{"with keep: the other side's events arrive", "owner side: kept events across, by the end"},
+			{"with keep: gap notices", "owner side: gap notices"},
+			{"new events cross again after", "owner side: events cross again after"},
+		},
+		Systems: []string{gossip, hybrid, raft},
+		Nodes:   []int{3}, Durations: seconds(14, 25, 35, 50), Repeats: 3,
+		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: minorityAndMajority, takesDelay: true,
+		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 54,
 	},
 	{
-		ID:      "L2",
-		Title:   "Binary and image size",
-		Asks:    "How large are the binary and the image, and what does the slim build contain? The paper reports uncompressed images of 9,040,624 bytes for Autobahnkreuz, 35,327,837 for Emitter and 483,266,625 for Crossbar.",
+		Name:    "no-majority",
+		Summary: "A partition leaves three sides, none of which has a majority.",
+		Offered: sidesOffered,
+		Headlines: []Headline{
+			{"SUBSCRIBE accepted", "owner side: SUBSCRIBE accepted"},
+			{"calls on the owner's side fail for", "owner side: call outage"},
+			{"calls on the other side fail for", "other side: call outage"},
+			{"both owners answer calls for", "both owners answer"},
+		},
+		Systems: []string{gossip, hybrid, raft, raftLease},
+		Nodes:   []int{5}, Durations: seconds(14), Repeats: 5,
+		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: threeMinorities, takesDelay: true,
+		minNodes: 3, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 50,
+	},
+	{
+		Name:    "convergence",
+		Summary: "The routing tables change during a partition, and converge after it.",
+		Offered: convergenceOffered,
+		Headlines: []Headline{
+			{"time to converge", "convergence time"},
+			{"traffic between nodes to converge", "traffic to converge"},
+		},
+		Systems: []string{gossip, raftPatient},
+		Nodes:   []int{3, 5, 9, 15}, Durations: seconds(10), Repeats: 5,
+		Network: true, run: converge, defaultSplit: minorityAndMajority, takesDelay: true,
+		minNodes: 3, minDuration: time.Second, overhead: 9 * time.Second, concurrentNodes: 45,
+	},
+	{
+		Name:    "isolated-leader",
+		Summary: "The leader, or gossip's first node, is cut off from all others.",
+		Offered: "the other nodes stay connected, and are divided into two sides for the clients: " + sidesOffered,
+		Headlines: []Headline{
+			{"SUBSCRIBE accepted", "other side: SUBSCRIBE accepted"},
+			{"slowest plain SUBSCRIBE", "other side: SUBSCRIBE accepted max"},
+			{"slowest REGISTER", "other side: REGISTER accepted max"},
+			{"calls fail for", "other side: call outage"},
+		},
+		Systems: []string{gossip, hybrid, raft, raftLease},
+		Nodes:   []int{5}, Durations: seconds(11), Repeats: 5,
+		Network: true, run: twoSides(leaderAlone), takesDelay: true,
+		minNodes: 3, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 50,
+	},
+	{
+		Name:    "frozen-leader",
+		Summary: "The leader, or gossip's first node, is suspended.",
+		Offered: "another node gets 4 plain and 4 kept subscriptions to new topics per second, with a 6 s timeout",
+		Headlines: []Headline{
+			{"slowest plain SUBSCRIBE", "SUBSCRIBE accepted max"},
+			{"slowest SUBSCRIBE with keep", "SUBSCRIBE with keep accepted max"},
+		},
+		Systems: []string{gossip, gossipNoWait, hybrid, raft},
+		Nodes:   []int{5}, Durations: seconds(5), Repeats: 5,
+		run: frozenLeader, takesDelay: true,
+		minNodes: 3, minDuration: time.Second, overhead: 6 * time.Second, concurrentNodes: 35,
+	},
+	{
+		Name:      "slow-follower",
+		Summary:   "A follower, or any node with gossip, runs for only a tenth of the time.",
+		Offered:   slowOffered,
+		Headlines: slowHeadlines,
+		Systems:   []string{gossip, gossipNoWait, hybrid, raft},
+		Nodes:     []int{3}, Durations: seconds(8), Repeats: 5,
+		run: slowNode(false), takesDelay: true,
+		minNodes: 3, minDuration: time.Second, overhead: 6 * time.Second, concurrentNodes: 15,
+	},
+	{
+		Name:      "slow-leader",
+		Summary:   "The leader runs for only a tenth of the time.",
+		Offered:   slowOffered,
+		Headlines: append([]Headline{{"the leader is deposed after", "leader deposed after"}}, slowHeadlines...),
+		Systems:   []string{hybrid, raft, raftPatient},
+		Nodes:     []int{3}, Durations: seconds(8), Repeats: 5,
+		run: slowNode(true), takesDelay: true,
+		minNodes: 3, minDuration: time.Second, overhead: 6 * time.Second, concurrentNodes: 15,
+	},
+	{
+		Name:      "latency",
+		Summary:   "Distant nodes delay SUBSCRIBED and REGISTERED, or miss what follows them.",
+		Offered:   latencyOffered,
+		Headlines: latencyHeadlines(),
+		Systems:   []string{gossip, gossipNoWait, hybrid, raft},
+		Nodes:     []int{3}, Durations: seconds(20), Repeats: 5,
+		Delays: []time.Duration{10 * time.Millisecond, 80 * time.Millisecond},
+		run:    requestLatency, takesDelay: true,
+		minNodes: 2, minDuration: time.Second, overhead: 9 * time.Second, concurrentNodes: 30,
+	},
+	{
+		Name:    "churn",
+		Summary: "Clients connect, subscribe and leave as fast as they can.",
+		Offered: "512 clients, each with a new topic per session, and the same number of sessions for each node. " +
+			"A bound is the number of sessions divided by the CPU time of the busiest loop or process",
+		Headlines: []Headline{
+			{"sessions per second", "sessions per second"},
+			{"sessions per CPU second of the busiest process", processBound},
+		},
+		Systems: []string{gossip, raftPatient},
+		Nodes:   []int{1, 4, 16}, Durations: seconds(5), Repeats: 3,
+		Pinned: true, run: churnBound, saturates: true,
+		options:  []string{"--admin-token-file", "{dir}/../" + adminTokenFile},
+		minNodes: 1, minDuration: time.Second, overhead: 5500 * time.Millisecond,
+	},
+	{
+		Name:      "paper-availability",
+		Summary:   "Clients connect while the nodes are killed one at a time.",
+		Offered:   "10 clients, each of which opens and closes a session once per second, with a 1 s timeout",
+		Headlines: []Headline{{"successful connections", "connect ok"}, {"connection time, p99", "connect p99"}},
+		Systems:   []string{gossip, raft},
+		Nodes:     []int{5}, Durations: seconds(30), Repeats: 5,
+		run: literalAvailability, takesNATS: true,
+		minNodes: 1, minDuration: 6 * time.Second, overhead: 6 * time.Second, concurrentNodes: 50,
+	},
+	{
+		Name:    "paper-size",
+		Summary: "The binary and the container image are measured.",
 		Offered: "none",
-		Systems: []string{"kleeblatt"},
-		Nodes:   []int{1},
-		Short:   time.Second,
-		Full:    time.Second,
-		Repeats: 1,
-		run:     sizes,
+		Headlines: []Headline{
+			{"binary", "binary"}, {"uncompressed image of the slim build", "slim image, uncompressed"},
+		},
+		Systems: []string{"kleeblatt-tcp"},
+		Nodes:   []int{1}, Durations: seconds(1), Repeats: 1,
+		run: sizes, IsStatic: true, overhead: 3 * time.Second,
 	},
 	{
-		ID:      "L3",
-		Title:   "Memory use (2019 paper)",
-		Memory:  true,
-		Asks:    "How much memory does the cluster use while 10 clients publish to 10 subscribers?",
-		Offered: "10 publishers and 10 separate subscribers on one topic, with a total of 100 publications (1,000 events) per second",
-		Systems: []string{"kleeblatt", "gossip", "raft-lan", "raft-paper", "single"},
-		Nodes:   []int{5},
-		Short:   4 * time.Second,
-		Full:    10 * time.Second,
-		Repeats: 1,
-		run:     literalMemory,
+		Name:    "paper-memory",
+		Summary: "Ten clients publish to ten subscribers, and the nodes' memory is sampled.",
+		Offered: "one topic, with a total of 100 publications (1,000 events) per second. The figures cover the last third of the run",
+		Headlines: []Headline{
+			{"RSS of all nodes", "resident, all nodes, median"},
+			{"PSS of all nodes", "proportional, all nodes, median"},
+		},
+		Systems:     []string{"kleeblatt-tcp", gossip, raft},
+		Nodes:       []int{5},
+		Durations:   seconds(15),
+		Repeats:     1,
+		Memory:      true,
+		run:         literalMemory,
+		minNodes:    1,
+		minDuration: 3 * time.Second,
+		overhead:    4 * time.Second,
 	},
 	{
-		ID:      "L4",
-		Title:   "Open-loop load (2019 paper)",
-		Asks:    "How many events arrive when 10 clients publish every millisecond without waiting? The paper counted timer ticks instead, in clients that were also subscribers.",
-		Offered: "10 publishers and 10 separate subscribers on one topic, with 1,000 publications per publisher and second (100,000 events per second). Then 10 clients both publish and subscribe, to measure the time per publication, first without and then with acknowledgements. Each of the three phases takes a third of the run",
-		Systems: []string{"gossip", "raft-lan", "raft-paper", "single"},
-		Nodes:   []int{5},
-		Short:   3 * time.Second,
-		Full:    12 * time.Second,
-		Repeats: 1,
-		run:     literalLoad,
+		Name:    "paper-latency",
+		Summary: "Ten clients publish every millisecond.",
+		Offered: "10 publishers and 10 separate subscribers on one topic (100,000 events per second). Then 10 clients both " +
+			"publish and subscribe, first without and then with acknowledgements. Each phase takes a third of the run",
+		Headlines: []Headline{
+			{"time to send a publication", "milliseconds per publication, sent"},
+			{"time until it is acknowledged", "milliseconds per publication, acknowledged"},
+		},
+		Systems:     []string{gossip, raft},
+		Nodes:       []int{5},
+		Durations:   seconds(9),
+		Repeats:     3,
+		run:         literalLoad,
+		minNodes:    1,
+		minDuration: 3 * time.Second,
+		overhead:    4 * time.Second,
 	},
 	{
-		ID:      "L5",
-		Title:   "Scaling out (2019 paper)",
-		Pinned:  true,
-		Sweeps:  []string{"events per second", "events per CPU second"},
-		Asks:    "How does throughput scale with 2 publishers and 2 subscribers per node? The paper used 2 clients with both roles. When nodes share a CPU, constant throughput is the best possible result.",
-		Offered: "2 publishers and 2 separate subscribers per node, one topic, 64-byte payloads, and 16 publications in flight per publisher",
-		Systems: []string{"gossip", "raft-lan"},
-		Nodes:   []int{1, 3, 5},
-		Few:     []int{1, 3},
-		Short:   3 * time.Second,
-		Full:    4 * time.Second,
-		Repeats: 1,
-		run:     literalScaling,
-	},
-	{
-		ID:    "A4",
-		Title: "The owner of a procedure is in the minority",
-		Asks:  "When does the majority grant the procedure again, and for how long do both owners answer calls? What do clients of the minority get?",
-		Offered: "a 2/3 split, with the owner in the minority. With odd seeds the leader is in the minority too. " +
-			sidesOffered,
-		Systems: []string{"gossip", controlSystem, noWaitSystem, "raft-etcd", "raft-lease", "raft-lan"},
-		Nodes:   []int{5},
-		Full:    14 * time.Second,
-		Repeats: 5,
-		Network: true,
-		run:     twoSides(ownerInMinority),
-	},
-	{
-		ID: "A5", Title: "No majority",
-		Asks:    "What still works when no side has a majority, and what does a lease cost then?",
-		Offered: "a 2/2/1 split, with clients on the two larger sides. " + sidesOffered,
-		Systems: []string{"gossip", "raft-etcd", "raft-lease"}, Nodes: []int{5}, Full: 14 * time.Second, Repeats: 5,
-		Network: true, run: twoSides(noMajority),
-	},
-	{
-		ID:      "A6",
-		Title:   "The leader is isolated",
-		Asks:    "What does the loss of the leader cost the clients of the other nodes, with and without a lease?",
-		Offered: "the leader (with gossip, the first node) is isolated. The two sides are pairs of the other nodes, and stay connected. " + sidesOffered,
-		Systems: []string{"gossip", noWaitSystem, "raft-etcd", "raft-lease"},
-		Nodes:   []int{5},
-		Full:    11 * time.Second,
-		Repeats: 5,
-		Network: true,
-		run:     twoSides(leaderLost),
-	},
-	{
-		ID:      "A7",
-		Title:   "The leader is frozen",
-		Asks:    "How long does SUBSCRIBE take beside a node that does not respond, with and without keep?",
-		Offered: "the leader (with gossip, the first node) is suspended. Another node gets 4 plain and 4 kept subscriptions to new topics per second, with a 6 s timeout",
-		Systems: []string{"gossip", noWaitSystem, "raft-etcd"},
-		Nodes:   []int{5},
-		Full:    5 * time.Second,
-		Repeats: 5,
-		run:     frozenLeader,
-	},
-	{
-		ID:      "A8",
-		Title:   "A follower is slow",
-		Asks:    "What does a node under a CPU limit cost the clients of the others, in time and in missed events?",
-		Offered: "a follower (with gossip, any node but the first) is slow: " + slowOffered,
-		Systems: []string{"gossip", noWaitSystem, "raft-etcd", "raft-etcd-1s", "raft-lease", "raft-lan"},
-		Nodes:   []int{3},
-		Full:    8 * time.Second,
-		Repeats: 1,
-		run:     slowNode(false),
-	},
-	{
-		ID:      "A9",
-		Title:   "The leader is slow",
-		Asks:    "Is a leader under a CPU limit deposed, and what do the clients of the other nodes get before and after that?",
-		Offered: "the leader is slow: " + slowOffered,
-		Systems: []string{"raft-etcd", "raft-etcd-1s", "raft-lease", "raft-lan"},
-		Nodes:   []int{3},
-		Full:    8 * time.Second,
-		Repeats: 1,
-		run:     slowNode(true),
-	},
-	{
-		ID:      "C3",
-		Title:   "SUBSCRIBE latency, 80 ms RTT between nodes",
-		Asks:    "How long does SUBSCRIBE take with each protocol's own acknowledgement, and when both wait for all nodes?",
-		Offered: "one client per node subscribes to one new topic after the other, first without and then with `x_barrier`. Right after SUBSCRIBED, a client of each other node publishes to the topic",
-		Note:    "A proxy in front of each node delays the traffic between nodes, but not that of clients.",
-		Systems: []string{"gossip", "raft-etcd-1s"},
-		Nodes:   []int{3},
-		Full:    10 * time.Second,
-		Repeats: 3,
-		Apart:   80 * time.Millisecond,
-		run:     subscribeLatency,
-	},
-	{
-		ID:      "C4",
-		Title:   "Capacity for session churn",
-		Pinned:  true,
-		Sweeps:  []string{loopBound, processBound},
-		Asks:    "How many sessions per second could the cluster serve before its busiest loop, or its busiest process, fills a CPU?",
-		Offered: "512 clients that connect, subscribe to a new topic and leave as fast as they can, with the same number of sessions for each node",
-		Note:    "A bound is the number of sessions divided by the CPU time of the busiest loop or process. It is an extrapolation, because the nodes share a CPU.",
-		Systems: []string{"gossip", controlSystem, noWaitSystem, "raft-etcd-1s"},
-		Nodes:   []int{1, 2, 4, 8, 16},
-		Full:    5 * time.Second,
-		Repeats: 3,
-		run:     churnBound,
-		Options: []string{"--admin-token-file", "{dir}/../" + adminTokenFile},
-	},
-	{
-		ID:      "C5",
-		Title:   "SUBSCRIBE latency, 10 ms RTT between nodes",
-		Asks:    "What does the wait for near nodes cost, and which events does a new subscriber miss without it?",
-		Offered: "as in C3",
-		Note:    "A proxy in front of each node delays the traffic between nodes, but not that of clients.",
-		Systems: []string{"gossip", noWaitSystem, "raft-etcd"},
-		Nodes:   []int{3},
-		Full:    3 * time.Second,
-		Repeats: 3,
-		Apart:   10 * time.Millisecond,
-		run:     subscribeLatency,
+		Name:    "paper-scaling",
+		Summary: "Two publishers and two subscribers per node saturate the cluster.",
+		Offered: "one topic, 64-byte payloads, and 16 publications in flight per publisher",
+		Headlines: []Headline{
+			{"events per second", "events per second"},
+			{"events per CPU second", "events per CPU second"},
+		},
+		Systems: []string{gossip, raft},
+		Nodes:   []int{1, 5}, Durations: seconds(4), Repeats: 3,
+		Pinned: true, run: literalScaling, saturates: true,
+		minNodes: 1, minDuration: time.Second, overhead: 4 * time.Second,
 	},
 }
 
-// Find returns the scenario with the given ID, or nil.
-func Find(id string) *Spec {
-	i := slices.IndexFunc(All, func(s *Spec) bool { return s.ID == id })
+// Find returns the scenario with the given name, or nil.
+func Find(name string) *Spec {
+	i := slices.IndexFunc(All, func(s *Spec) bool { return s.Name == name })
 	if i < 0 {
 		return nil
 	}

@@ -39,17 +39,10 @@ func (t *tally) add(c, node int, what string, at, ms float64, ok bool) bool {
 // kinds returns the recorded kinds in sorted order.
 func (t *tally) kinds() []string { return slices.Sorted(maps.Keys(t.of)) }
 
-// fault records when and how a node was stopped.
+// fault is the kill of a node.
 type fault struct {
-	at  float64 // seconds since the load began
-	how string  // byKill or byStop; "" if lost time is not reported for it
+	at float64 // seconds since the load began
 }
-
-// The ways in which a node is stopped.
-const (
-	byKill = "kill"          // SIGKILL, as when its machine fails
-	byStop = "graceful stop" // SIGTERM, as when it is replaced
-)
 
 // figures records for each kind the success rate, the latency of successes, the
 // time lost per fault and the recovery times. It assumes that attempts were
@@ -69,12 +62,8 @@ func (t *tally) figures(faults []fault) {
 		}
 		t.lab.figure(what+" ok", 100*float64(good)/float64(len(tries)), "%", len(tries))
 		t.lab.figure(what+" p99", stats.Quantile(ms, 0.99), "ms", len(ms))
-		for _, how := range []string{byKill, byStop} {
-			if seconds, n := lost(tries, faults, how, t.lab.until.Seconds()); n > 0 {
-				t.lab.figure(what+" lost per "+how, seconds, "s", n)
-			}
-		}
 		if len(faults) > 0 {
+			t.lab.figure(what+" lost per kill", lost(tries, faults, t.lab.cell.Duration.Seconds()), "s", len(faults))
 			after := recoveries(tries, faults)
 			t.lab.figure(what+" back after a fault, median", stats.Quantile(after, 0.5), "s", len(after))
 			t.lab.figure(what+" back after a fault, longest", stats.Quantile(after, 1), "s", len(after))
@@ -129,21 +118,14 @@ func recoveries(tries []try, faults []fault) []float64 {
 	return all
 }
 
-// lost returns the mean outage per client, in seconds, for one fault of the
-// given type, and the number of such faults. Unlike a failure rate, it does not
-// depend on the time between faults. The attempts must be spread evenly across
-// over seconds.
-func lost(tries []try, faults []fault, how string, over float64) (seconds float64, n int) {
-	for _, f := range faults {
-		if f.how == how {
-			n++
-		}
-	}
+// lost returns the mean outage per client and fault, in seconds. Unlike a failure rate, it does not
+// depend on the time between faults. The attempts must be spread evenly across over seconds.
+func lost(tries []try, faults []fault, over float64) float64 {
 	failed := 0
 	for _, x := range tries {
-		if i := culprit(x, faults); !x.ok && i >= 0 && faults[i].how == how {
+		if !x.ok && culprit(x, faults) >= 0 {
 			failed++
 		}
 	}
-	return over * float64(failed) / float64(len(tries)) / float64(max(n, 1)), n
+	return over * float64(failed) / float64(len(tries)) / float64(len(faults))
 }

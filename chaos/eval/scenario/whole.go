@@ -26,7 +26,7 @@ func Complete(ctx context.Context, c *systems.Cluster) error {
 	if err := Settled(ctx, c); err != nil {
 		return err
 	}
-	l := &lab{cell: Cell{Nodes: len(c.URLs)}, system: c.System, cluster: c}
+	l := &lab{cell: Cell{Parameters: Parameters{Nodes: len(c.URLs)}}, system: c.System, cluster: c}
 	if n := l.apart(ctx); n > 0 {
 		return fmt.Errorf("the cluster is not complete: %d pairs of nodes exchange no events", n)
 	}
@@ -56,17 +56,17 @@ func (l *lab) apart(ctx context.Context) int {
 // form one cluster.
 const minConvergenceWait = 3 * time.Second
 
-// convergence records whether the nodes formed one cluster again after each
+// reunion records whether the nodes formed one cluster again after each
 // kill. A single check at the end would miss a second cluster that lasted only
 // until its nodes were killed too.
-type convergence struct {
+type reunion struct {
 	pairs, apart int       // ordered pairs of nodes checked, and those found disconnected, over all kills
 	took         []float64 // seconds from each kill until all pairs were connected
 }
 
 // sample checks connectivity after the kill at time killed, and waits at most
 // until the next kill is due.
-func (c *convergence) sample(ctx context.Context, l *lab, killed float64, next time.Duration) {
+func (r *reunion) sample(ctx context.Context, l *lab, killed float64, next time.Duration) {
 	pairs := l.cell.Nodes * (l.cell.Nodes - 1)
 	if pairs == 0 {
 		return
@@ -74,20 +74,20 @@ func (c *convergence) sample(ctx context.Context, l *lab, killed float64, next t
 	ctx, cancel := context.WithTimeout(ctx, max(time.Until(l.began.Add(next)), minConvergenceWait))
 	defer cancel()
 	n := l.apart(ctx)
-	c.pairs = c.pairs + pairs
-	c.apart = c.apart + n
+	r.pairs = r.pairs + pairs
+	r.apart = r.apart + n
 	if n == 0 {
-		c.took = append(c.took, l.now()-killed)
+		r.took = append(r.took, l.now()-killed)
 	}
 }
 
-func (c *convergence) figures(l *lab) {
-	if c.pairs == 0 {
+func (r *reunion) figures(l *lab) {
+	if r.pairs == 0 {
 		return
 	}
 	l.figure("one cluster after a kill: pairs of nodes that exchange events",
-		100*float64(c.pairs-c.apart)/float64(c.pairs), "%", c.pairs)
-	if len(c.took) > 0 {
-		l.figure("one cluster again after a kill, longest", stats.Quantile(c.took, 1), "s", len(c.took))
+		100*float64(r.pairs-r.apart)/float64(r.pairs), "%", r.pairs)
+	if len(r.took) > 0 {
+		l.figure("one cluster again after a kill, longest", stats.Quantile(r.took, 1), "s", len(r.took))
 	}
 }

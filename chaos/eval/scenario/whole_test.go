@@ -30,7 +30,7 @@ func alone(t *testing.T) string {
 
 func labOf(urls ...string) *lab {
 	return &lab{
-		cell:    Cell{Nodes: len(urls)},
+		cell:    Cell{Parameters: Parameters{Nodes: len(urls)}},
 		system:  &systems.System{Realm: "realm1"},
 		cluster: &systems.Cluster{URLs: urls},
 	}

@@ -17,10 +17,10 @@ type Header struct {
 	Version  string            `json:"version"` // the version that the system's program reports
 	Commit   string            `json:"commit"`  // the commit of this repository
 	Nodes    int               `json:"nodes"`
-	Seed     uint64            `json:"seed"`
-	Repeat   int               `json:"repeat"` // starts at 1
-	Length   string            `json:"length"` // Short or Full
+	Split    string            `json:"split,omitempty"`    // the nodes on each side of a partition, as in 2/3
+	DelayMs  float64           `json:"delay_ms,omitempty"` // the round trip that was added between the nodes
 	Seconds  float64           `json:"seconds"`
+	Seed     uint64            `json:"seed"`
 	Began    time.Time         `json:"began"`
 	Offered  string            `json:"offered"` // a description of the load
 	Pinned   string            `json:"pinned"`  // a description of the CPU pinning
@@ -28,12 +28,6 @@ type Header struct {
 	Units    map[string]string `json:"units"`
 	Settings map[string]string `json:"settings,omitempty"` // how the nodes were configured
 }
-
-// The lengths of runs.
-const (
-	Short = "short"
-	Full  = "full"
-)
 
 // Machine describes the host of a run.
 type Machine struct {
