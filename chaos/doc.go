@@ -15,6 +15,7 @@
 //
 //	bench    the figures of docs/internals/performance.md
 //	  compare        runs the workloads in the other directories, beside other routers
+//	  clients        the client libraries beside their peers
 //	  price          counts the CPU instructions per message
 //	  capacity       large clusters and tables
 //

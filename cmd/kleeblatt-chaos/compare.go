@@ -24,12 +24,11 @@ is 1 if any message was lost, duplicated or reordered. If nats-server, centrifug
 A cluster of Centrifugo also needs redis-server.
 
 The parts of docs/internals/performance.md are app, capacity, connections, node, cluster, workers, transports, recovery, latency, rooms,
-overhead, stress, streams and python.
-The part python runs only in the repository.
+overhead, stress and streams.
 
 With --against, it compares two kleeblatt binaries instead, each with its default number of workers and without the rivals.
 It prints their CPU times, latencies and memory, and marks those that are more than a tenth worse in the median.
-The parts capacity, workers and python are left out.
+The parts capacity and workers are left out.
 
   kleeblatt-chaos compare --parts all --results bin/compare
   kleeblatt-chaos compare --against /tmp/before/kleeblatt --parts app,node,cluster --rounds 7 --duration 1s

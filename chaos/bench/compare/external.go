@@ -3,7 +3,6 @@ package compare
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -17,8 +16,6 @@ import (
 // The benchmarks in this file are programs of their own. Their figures are read from their output,
 // which the raw results keep. They also exit with 1 if a figure misses a goal, so a run fails only
 // if its output is incomplete.
-
-const pythonName = "python"
 
 // streamExperiments run `kleeblatt-chaos streams`.
 var streamExperiments = []experiment{
@@ -76,44 +73,6 @@ func (f figure) parse(text string) (float64, error) {
 	}
 	d, err := time.ParseDuration(text)
 	return float64(d) / float64(unit), err
-}
-
-// measurePython runs the benchmark of the Python client, which has rounds of its own. It needs the
-// repository.
-func (r *run) measurePython(ctx context.Context) error {
-	if !r.Rows.MatchString(pythonName) {
-		return nil
-	}
-	return r.runTrial(ctx, pythonName, 1, func(t *trial, ctx context.Context) ([]float64, error) {
-		program, err := systems.Find("single", t.Program)
-		if err != nil {
-			return nil, err
-		}
-		cmd := exec.CommandContext(ctx, ".ci/python", "bench")
-		// so that it uses the pinned libraries
-		cmd.Env = append(os.Environ(), "KLEEBLATT="+program.Path(), "KLEEBLATT_PYTHON=")
-		err = t.runBenchmark(cmd)
-		if !strings.Contains(t.output, "import kleeblatt: ") {
-			return nil, fmt.Errorf(".ci/python bench did not print its figures (%v): %s", err, t.output)
-		}
-		// Warnings of the other libraries precede the table. They name local paths, so the raw
-		// results leave them out.
-		t.output = t.output[max(0, strings.Index(t.output, "| µs")):]
-		return nil, nil
-	})
-}
-
-// pythonTable returns the table that the benchmark has printed.
-func pythonTable(results []Result) string {
-	var table strings.Builder
-	for _, result := range results {
-		for line := range strings.Lines(result.Output) {
-			if result.Error == "" && strings.HasPrefix(line, "|") {
-				table.WriteString(line)
-			}
-		}
-	}
-	return table.String()
 }
 
 // runBenchmark runs a program and keeps its output. The program gets time to stop its nodes if the

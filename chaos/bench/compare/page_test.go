@@ -83,6 +83,7 @@ func publishedBlocks(t *testing.T) map[string]string {
 			capacity.Commit, capacity.Machine.Processors, capacity.Machine.Model)
 	contents["capacity-workers"] = moreWorkersTable(capacity.results)
 
+	contents["clients"] = clientsTable(t, "testdata/results/clients.json")
 	contents["headline"] = appHeadline(j)
 	contents["headline-routing"] = routingHeadline(j, journals[connectionsName], journals["node"])
 	return contents

@@ -31,7 +31,6 @@ var pageParts = []part{
 	experimentPart("overhead", "overhead", overheadExperiments),
 	experimentPart("stress", "measurement", stressExperiments),
 	experimentPart("streams", "streams and outboxes", streamExperiments),
-	{pythonName, (*run).measurePython, pythonTable, nil},
 }
 
 // selectedParts returns the parts that the options ask for.

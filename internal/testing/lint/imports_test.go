@@ -45,6 +45,8 @@ func partOf(folder string) (part string, layer int) {
 var thirdParties = map[string][]string{
 	"github.com/distribution/reference": {"internal/release"}, // completes the name of an image as Docker does
 
+	"github.com/centrifugal/centrifuge-go": {"chaos/bench/clients/goworker"}, // a module of its own
+
 	"github.com/hashicorp/serf":       {"gossip/swim"},
 	"github.com/hashicorp/memberlist": {"gossip/swim"},
 	"github.com/hashicorp/raft":       {"chaos/eval/baseline"},
@@ -52,7 +54,7 @@ var thirdParties = map[string][]string{
 	"go.etcd.io/raft/v3":              {"chaos/eval/baseline"},
 	"google.golang.org/protobuf":      {"chaos/eval/baseline"}, // encodes the messages of etcd's raft
 	"github.com/google/pprof":         {"chaos/eval/scenario"},
-	"github.com/nats-io/nats.go":      {"chaos/eval/jetstream"},
+	"github.com/nats-io/nats.go":      {"chaos/eval/jetstream", "chaos/bench/clients/goworker"},
 	"go.etcd.io/bbolt": {
 		"internal/store/boltstore", "internal/base/boltfile", "transport/client/outbox",
 	},
