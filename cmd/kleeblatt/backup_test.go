@@ -17,6 +17,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
@@ -242,8 +243,10 @@ func TestStoreOfFormat1(t *testing.T) {
 			t.Errorf("the history of %s is %s, %v", topic, got, err)
 		}
 	}
-	if k := n.Counters(); k.RetainedTombstones != 1 || k.Revocations != 1 {
-		t.Errorf("%d tombstones and %d revocations", k.RetainedTombstones, k.Revocations)
+	tombstones := scrape.Sum(n.Metrics(), "kleeblatt_retained_tombstones")
+	revocations := scrape.Sum(n.Metrics(), "kleeblatt_revocations")
+	if tombstones != 1 || revocations != 1 {
+		t.Errorf("%d tombstones and %d revocations", tombstones, revocations)
 	}
 }
 

@@ -58,7 +58,7 @@ func readDashboard(t *testing.T) (d dashboard) {
 // exportedMetrics returns the metrics that a node exports, with their labels.
 func exportedMetrics(t *testing.T) map[string][]string {
 	t.Helper()
-	b, err := os.ReadFile("../../internal/ops/admin/testdata/metrics.txt")
+	b, err := os.ReadFile("../../internal/ops/telemetry/testdata/metrics.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package node
 import (
 	"io"
 
-	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/ops/telemetry"
 )
 
 // WriteMetrics writes the node's metrics in the Prometheus text format. All their names begin with
@@ -31,6 +31,6 @@ func (n *Node) WriteMetrics(w io.Writer) error {
 	default:
 	}
 
-	_, err := w.Write(admin.NodeMetrics(new(n.node.Counters())))
+	_, err := w.Write(telemetry.NodeMetrics(n.node.Metrics()))
 	return err
 }

@@ -16,6 +16,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -116,7 +117,7 @@ func TestLogin(t *testing.T) {
 		&auth.Credentials{Method: auth.MethodTicket, AuthID: "far", Secret: "ticket3"}); err != nil {
 		t.Error(err)
 	}
-	if c := n.Counters(); c.Denied == 0 {
+	if scrape.Sum(n.Metrics(), "kleeblatt_authentication_denied_total") == 0 {
 		t.Error("the refusals were not counted")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -45,13 +46,10 @@ func TestExpiringCAsRaiseTheAlarm(t *testing.T) {
 			return strings.Count(all, "certificate_ends") == alarms &&
 				strings.Count(all, `the CA "CN=expiring" in`) == alarms
 		}, n)
-		expiries := map[string]uint64{}
-		for _, c := range n.Counters().Certificates {
-			expiries[c.Label] = c.Value
-		}
 		for _, key := range []string{"client_ca", "link_ca", "jwt.ca"} {
-			if expiries[key] != uint64(first.NotAfter.Unix()) {
-				t.Errorf("the metric for %s is %d, want %d", key, expiries[key], first.NotAfter.Unix())
+			expiry := scrape.Sum(n.Metrics(), `kleeblatt_certificate_expiry_timestamp_seconds{use="`+key+`"}`)
+			if int64(expiry) != first.NotAfter.Unix() {
+				t.Errorf("the metric for %s is %d, want %d", key, expiry, first.NotAfter.Unix())
 			}
 		}
 	}

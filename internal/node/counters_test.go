@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 )
 
@@ -11,7 +11,7 @@ import (
 func TestMetricsAreCounted(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	n := nodes[0]
-	before := n.Counters()
+	before := string(n.Metrics())
 	a := join(t, n)
 	b := join(t, nodes[1])
 	b.register("t.counted", nil)
@@ -20,52 +20,38 @@ func TestMetricsAreCounted(t *testing.T) {
 	if m := a.call("t.nobody", 1); m.Type != wamp.Error {
 		t.Fatalf("got %v", m.Type)
 	}
-	after := n.Counters()
-	label := func(counts []admin.Count, label string) uint64 {
-		for _, c := range counts {
-			if c.Label == label {
-				return c.Value
+	after := string(n.Metrics())
+
+	for _, series := range []string{
+		`kleeblatt_messages_in_total{type="hello"}`,
+		`kleeblatt_messages_in_total{type="call"}`,
+		"kleeblatt_messages_out_total",
+		`kleeblatt_calls_failed_total{reason="no_such_procedure"}`,
+		"kleeblatt_call_duration_seconds_count",
+		"kleeblatt_join_duration_seconds_count",
+		`kleeblatt_realm_calls_total{realm="realm1"}`,
+		"kleeblatt_gossip_deltas_out_total",
+		"kleeblatt_gossip_deltas_in_total",
+		"kleeblatt_loop_busy_seconds_total", // each loop has at least run the first sample
+	} {
+		was := scrape.Values(before, series)
+		now := scrape.Values(after, series)
+		if len(now) == 0 {
+			t.Errorf("%s has no value", series)
+		}
+		for i := range was {
+			if now[i] <= was[i] {
+				t.Errorf("%s: %v before, %v after", series, was, now)
 			}
 		}
-		return 0
 	}
-	measured := func(h admin.Histogram) (sum uint64) {
-		for _, n := range h.Counts {
-			sum += n
+
+	if scrape.Sum([]byte(after), `kleeblatt_realm_sessions{realm="realm1"}`) == 0 {
+		t.Error("the realm has no sessions")
+	}
+	for _, name := range []string{"kleeblatt_loop_busy_seconds_total", "kleeblatt_loop_lateness_seconds"} {
+		if got := len(scrape.Values(after, name)); got != len(n.executors) {
+			t.Errorf("%s has %d loops, want %d", name, got, len(n.executors))
 		}
-		return sum
-	}
-	for _, c := range []struct {
-		what          string
-		before, after uint64
-	}{
-		{"HELLOs", label(before.MessagesIn, "hello"), label(after.MessagesIn, "hello")},
-		{"CALLs", label(before.MessagesIn, "call"), label(after.MessagesIn, "call")},
-		{"messages out", before.MessagesOut, after.MessagesOut},
-		{
-			"calls without a procedure", label(before.CallsFailed, "no_such_procedure"),
-			label(after.CallsFailed, "no_such_procedure"),
-		},
-		{"the time of calls", measured(before.CallTimes), measured(after.CallTimes)},
-		{"the time of joins", measured(before.JoinTimes), measured(after.JoinTimes)},
-		{"calls in the realm", label(before.RealmCalls, "realm1"), label(after.RealmCalls, "realm1")},
-		{"sessions in the realm", 0, label(after.RealmSessions, "realm1")},
-		{"deltas out", before.Gossip.DeltasOut, after.Gossip.DeltasOut},
-		{"deltas in", before.Gossip.DeltasIn, after.Gossip.DeltasIn},
-	} {
-		if c.after <= c.before {
-			t.Errorf("%s: %d before, %d after", c.what, c.before, c.after)
-		}
-	}
-	if len(after.Busy) != len(n.executors) {
-		t.Fatalf("the busy time of %d loops is reported, want %d", len(after.Busy), len(n.executors))
-	}
-	for i, busy := range after.Busy { // each loop has at least run the first sample
-		if busy <= before.Busy[i] {
-			t.Errorf("the busy time of loop %d went from %v to %v", i, before.Busy[i], busy)
-		}
-	}
-	if len(after.Lateness) != len(n.executors) {
-		t.Errorf("the lateness of %d loops is reported, want %d", len(after.Lateness), len(n.executors))
 	}
 }

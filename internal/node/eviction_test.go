@@ -15,8 +15,8 @@ func shownNodes(n *Node) (status, metrics []string) {
 	for _, m := range n.Status().Members {
 		status = append(status, m.Name)
 	}
-	for _, l := range n.Counters().Links {
-		metrics = append(metrics, l.Node)
+	for _, l := range n.collectTelemetry().Cluster.Peers {
+		metrics = append(metrics, l.Name)
 	}
 	return status, metrics
 }

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/worker"
 
 	"go.uber.org/goleak"
+	"kleeblatt/transport/link"
 )
 
 // patience is the timeout for events that must happen. No test measures time with it.
@@ -218,14 +218,20 @@ func stats(n *Node) (sum worker.Stats) {
 	return sum
 }
 
+type linkReport struct {
+	link.Stats
+	Up        bool
+	Suspected uint64
+}
+
 // linkTo returns n's counters for its link to other.
-func linkTo(n, other *Node) admin.LinkCounters {
-	for _, l := range n.Counters().Links {
-		if l.Node == other.name {
-			return l
+func linkTo(n, other *Node) linkReport {
+	for _, p := range n.collectTelemetry().Cluster.Peers {
+		if p.Name == other.name {
+			return linkReport{p.Stats, p.Up, p.Suspected}
 		}
 	}
-	return admin.LinkCounters{}
+	return linkReport{}
 }
 
 // configFile writes a temporary configuration file and returns its path.

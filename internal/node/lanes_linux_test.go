@@ -48,13 +48,13 @@ func TestDetachedLanes(t *testing.T) {
 		}
 		eventually(t, kind+": a lane connection in each direction", func() bool {
 			exchange()
-			return linkTo(nodes[0], nodes[1]).LaneConnections == 2
+			return linkTo(nodes[0], nodes[1]).Detached == 2
 		}, nodes...)
 		exchange()
 		nodes[1].clusterExecutor.RunLater(nodes[1].cluster.Mesh().StopDetaching)
 		eventually(t, kind+": no lane connection", func() bool {
 			exchange()
-			return linkTo(nodes[0], nodes[1]).LaneConnections == 0
+			return linkTo(nodes[0], nodes[1]).Detached == 0
 		}, nodes...)
 		exchange()
 		if l := linkTo(nodes[0], nodes[1]); l.Faults+l.Lost > 0 {

@@ -23,7 +23,7 @@ func TestQueriesDuringShutdownDoNotHang(t *testing.T) {
 		for range 4 {
 			work.Go(func() {
 				for i := 0; ; i++ {
-					n.Counters()
+					n.Metrics()
 					n.Status()
 					n.Digest()
 					n.Reachable()
@@ -48,7 +48,7 @@ func TestQueriesDuringShutdownDoNotHang(t *testing.T) {
 		work.Go(n.Close)
 		work.Go(n.Close)
 		work.Wait()
-		n.Counters()
+		n.Metrics()
 		n.Status()
 		n.WaitForIteration()
 		n.Drain()

@@ -60,7 +60,7 @@ func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 		}
 		await(t, "the subscriber", done)
 		l := linkTo(nodes[0], nodes[1])
-		if l.Lost != 0 || l.Dropped != 0 || l.Resets != 0 || l.FramesOut < last {
+		if l.Lost != 0 || l.Dropped != 0 || l.Resets != 0 || l.DataOut < last {
 			t.Errorf("after reconnecting, the link has %+v, want every frame sent and no losses, drops or resets", l)
 		}
 		if l.Ups <= cuts || l.Resumed != l.Ups-1 {
@@ -100,12 +100,12 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 				caller := join(t, nodes[0])
 				caller.send(codec.AppendCall(nil, ser, caller.next(), nil, "t.call", number(1, 0)))
 				invocation := first.expect(wamp.Invocation).Request
-				before := linkTo(nodes[0], nodes[1]).SuspectedTimes
+				before := linkTo(nodes[0], nodes[1]).Suspected
 				lift := outage(net, faultproxy.All)
 				if m := caller.expect(wamp.Error); string(m.URI) != wamp.ErrCanceled {
 					t.Errorf("the call in flight ended with %s", m.URI)
 				}
-				if got := linkTo(nodes[0], nodes[1]).SuspectedTimes; got != before+1 {
+				if got := linkTo(nodes[0], nodes[1]).Suspected; got != before+1 {
 					t.Errorf("the node became suspect %d times", got-before)
 				}
 				if m := caller.call("t.call", 2); m.Type != wamp.Result || numberOf(m) != 2 {

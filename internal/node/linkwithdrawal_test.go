@@ -87,7 +87,7 @@ func newLinkTraffic(t *testing.T, nodes []*Node) *linkTraffic {
 	if nodes[0].cfg.LaneConnections == "always" && platform.HasLinuxCode {
 		eventually(t, "the lanes are detached", func() bool {
 			x.exchange()
-			return linkTo(nodes[0], nodes[1]).LaneConnections == 2
+			return linkTo(nodes[0], nodes[1]).Detached == 2
 		}, nodes...)
 	}
 	return x
@@ -195,7 +195,7 @@ func rotateThenExclude(t *testing.T, nodes []*Node, change linkCredentials) {
 	if err := a.Reload(configOf(a, 2)); err != nil {
 		t.Fatal(err)
 	}
-	if l := linkTo(a, excluded); l.Up || l.LaneConnections > 0 {
+	if l := linkTo(a, excluded); l.Up || l.Detached > 0 {
 		t.Fatalf("after the reload, the node with the withdrawn credentials is still linked: %+v", l)
 	}
 	traffic.publishers[0].publish(traffic.topic(0), traffic.number+1)

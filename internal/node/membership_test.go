@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -78,9 +79,10 @@ func TestMembershipDuplicateNameStopsNewcomer(t *testing.T) {
 		t.Errorf("the call in flight returned %d, want 8", got)
 	}
 	for _, other := range []*Node{nodes[0], nodes[2]} {
-		if ups := linkTo(other, nodes[1]).Ups - before[other]; ups != 0 || nodes[1].Counters().Gossip.Rebirths != 0 {
+		if ups := linkTo(other, nodes[1]).Ups - before[other]; ups != 0 ||
+			scrape.Sum(nodes[1].Metrics(), "kleeblatt_gossip_rebirths_total") != 0 {
 			t.Errorf("%s: the link came up %d more times, and n2 began %d new incarnations",
-				other.name, ups, nodes[1].Counters().Gossip.Rebirths)
+				other.name, ups, scrape.Sum(nodes[1].Metrics(), "kleeblatt_gossip_rebirths_total"))
 		}
 	}
 	settle(t, nodes...)
@@ -180,7 +182,8 @@ func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	}
 	works(t, n1)
 	works(t, n2)
-	if n1.Counters().LinkRefused+n2.Counters().LinkRefused == 0 {
+	if scrape.Sum(n1.Metrics(), "kleeblatt_link_refused_total")+
+		scrape.Sum(n2.Metrics(), "kleeblatt_link_refused_total") == 0 {
 		t.Error("the refusal is not counted")
 	}
 }
@@ -253,9 +256,9 @@ func TestP3_DeadNodeIsNotRoutedTo(t *testing.T) {
 	if m := caller.call("t.p3", 2); m.Type != wamp.Error || string(m.URI) != wamp.ErrNoSuchProcedure {
 		t.Errorf("calling the dead node's procedure returned %v %s, want no_such_procedure", m.Type, m.URI)
 	}
-	before := linkTo(nodes[0], nodes[1]).FramesOut
+	before := linkTo(nodes[0], nodes[1]).DataOut
 	caller.publish("t.p3", 1)
-	if got := linkTo(nodes[0], nodes[1]).FramesOut - before; got != 0 {
+	if got := linkTo(nodes[0], nodes[1]).DataOut - before; got != 0 {
 		t.Errorf("%d frames to a node without subscribers", got)
 	}
 	callee := join(t, third)

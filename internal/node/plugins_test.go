@@ -124,7 +124,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	if got := post("/longpoll/"+id+"/receive", ""); !strings.Contains(got, "refused by com.no") {
 		t.Errorf("long polling returned %s", got)
 	}
-	counted := n.Counters().Plugins
+	counted := n.Status().Plugins
 	if len(counted) != 2 || counted[0].Name != "actor" || counted[0].Refused != 5 || counted[0].Failed != 1 ||
 		counted[0].Time == 0 ||
 		counted[1].Refused != 1 || counted[1].Own[0] != (admin.Count{Label: "seen", Value: 2}) {

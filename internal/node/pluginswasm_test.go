@@ -48,7 +48,7 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 			heap[i/1000], mapped[i/1000] = m.HeapAlloc, mappedOutsideRuntime(&m)
 		}
 	}
-	if c := join(t, n); c.call("com.nobody", 1) == nil || n.Counters().Plugins[0].Calls != 1 {
+	if c := join(t, n); c.call("com.nobody", 1) == nil || n.Status().Plugins[0].Calls != 1 {
 		t.Error("the last plugin was not called")
 	}
 	// 1 KiB of heap per reload, and less than the smallest mapping per reload

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/testing/faultproxy"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -84,7 +85,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 			if a.Reachable() != 2 || b.Reachable() != 2 {
 				t.Errorf("%d and %d nodes are reachable", a.Reachable(), b.Reachable())
 			}
-			if got := c.Counters().Carried; got < 600 {
+			if got := scrape.Sum(c.Metrics(), "kleeblatt_carried_total"); got < 600 {
 				t.Errorf("the relay has forwarded only %d frames", got)
 			}
 			resume()

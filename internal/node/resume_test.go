@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -181,7 +182,10 @@ func TestReplicasAreReplaced(t *testing.T) {
 func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--resume-grace", "300ms")
-	keepingNodes := func() int { return nodes[0].Counters().KeptTopics + nodes[1].Counters().KeptTopics }
+	keepingNodes := func() int {
+		return scrape.Sum(nodes[0].Metrics(), "kleeblatt_kept_topics") +
+			scrape.Sum(nodes[1].Metrics(), "kleeblatt_kept_topics")
+	}
 	publisher := join(t, nodes[1])
 	publisher.publish("news", 100)
 	staying := newReader(t, nodes[0], "news") // keeps the buffer while the other one is away

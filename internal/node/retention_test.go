@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp/codec"
 )
 
@@ -17,13 +18,7 @@ func TestRetentionLimitIsLoggedOnce(t *testing.T) {
 		c.send(codec.AppendPublish(nil, ser, c.next(), &codec.PublishOptions{Retain: true}, topic, number(1, 0)))
 	}
 	eventually(t, "two refused events are counted", func() bool {
-		var refused uint64
-		for _, x := range n.Counters().Dropped {
-			if x.Label == "not_retained" {
-				refused = uint64(x.Value)
-			}
-		}
-		return refused == 2
+		return scrape.Sum(n.Metrics(), `kleeblatt_dropped_total{reason="not_retained"}`) == 2
 	}, n)
 	if !l.contains("topic=t.two") || l.contains("topic=t.three") {
 		t.Errorf("want only t.two in the log:\n%s", l)

@@ -9,7 +9,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
-	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 )
 
@@ -175,9 +175,9 @@ func TestRoles(t *testing.T) {
 	check(auth.Call, wamp.Exact, "wamp.session.count", false, err)
 
 	for a, want := range denied {
-		counts := nodes[0].Counters().NotAuthorized
-		if !slices.Contains(counts, admin.Count{Label: auth.ActionNames[a], Value: want}) {
-			t.Errorf("counted %v, want %d for %s", counts, want, auth.ActionNames[a])
+		got := scrape.Sum(nodes[0].Metrics(), `kleeblatt_not_authorized_total{action="`+auth.ActionNames[a]+`"}`)
+		if uint64(got) != want {
+			t.Errorf("counted %d, want %d for %s", got, want, auth.ActionNames[a])
 		}
 	}
 }

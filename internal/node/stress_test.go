@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -198,16 +199,17 @@ func TestP19_P27_RandomOperationsLeaveNoState(t *testing.T) {
 				if s := stats(n); s.BadFrames != 0 {
 					t.Errorf("%d forward frames could not be read", s.BadFrames)
 				}
-				for _, p := range n.Counters().Parts {
+				for _, p := range n.Status().Parts {
 					if p.Entries != 0 {
 						t.Errorf("%s holds %d entries of %s", n.name, p.Entries, p.Owner)
 					}
 				}
 			}
 			works(t, nodes...)
-			if c := nodes[0].Counters(); c.Calls == 0 || c.Events == 0 || c.Violations == 0 {
-				t.Errorf("the test generated too little activity: %d calls, %d events, %d violations",
-					c.Calls, c.Events, c.Violations)
+			for _, name := range []string{"calls_total", "events_total", "protocol_violations_total"} {
+				if scrape.Sum(nodes[0].Metrics(), "kleeblatt_"+name) == 0 {
+					t.Errorf("the test generated too little activity: %s is 0", name)
+				}
 			}
 		})
 	}

@@ -65,7 +65,7 @@ func TestP12_200000EntriesReachAJoiningNode(t *testing.T) {
 		r := joining.readiness.Load()
 		return r.Ready && r.Reason == cluster.ReasonReady
 	}, joining)
-	for _, p := range joining.Counters().Parts {
+	for _, p := range joining.Status().Parts {
 		// each session is an entry, too
 		if want := map[string]int{first.name: sessions * (each + 1)}[p.Owner]; p.Entries != want {
 			t.Errorf("the new node is ready with %d of %d entries of %s", p.Entries, want, p.Owner)
@@ -127,7 +127,7 @@ func TestP17_DigestsAreEqualWhateverTheOrder(t *testing.T) {
 
 // partsOf returns the status of a node's OR-Sets, sorted by owner.
 func partsOf(n *Node) []admin.ORSetStatus {
-	parts := n.Counters().Parts
+	parts := n.Status().Parts
 	slices.SortFunc(parts, func(a, b admin.ORSetStatus) int { return strings.Compare(a.Owner, b.Owner) })
 	return parts
 }
@@ -174,7 +174,7 @@ func TestP2_ThreeMatchesOneFrame(t *testing.T) {
 		sub.subscribe("t..x", wamp.Wildcard): true,
 	}
 	settle(t, nodes...)
-	before := linkTo(nodes[0], nodes[1]).FramesOut
+	before := linkTo(nodes[0], nodes[1]).DataOut
 	pub.publish("t.p2.x", 1)
 	for range 3 {
 		m := sub.expect(wamp.Event)
@@ -185,7 +185,7 @@ func TestP2_ThreeMatchesOneFrame(t *testing.T) {
 	}
 	pub.publish("t.p2.y", 2) // matches only the prefix; a duplicate would arrive before it
 	sub.event(2)
-	if got := linkTo(nodes[0], nodes[1]).FramesOut - before; got != 2 {
+	if got := linkTo(nodes[0], nodes[1]).DataOut - before; got != 2 {
 		t.Errorf("%d frames for 2 events", got)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -85,19 +86,19 @@ func TestP8_100000EventsReachTwoNodesInOrderByOneFrameEach(t *testing.T) {
 			settle(t, nodes...)
 			var before [3]uint64
 			for i, n := range nodes[1:] {
-				before[i+1] = linkTo(nodes[0], n).FramesOut
+				before[i+1] = linkTo(nodes[0], n).DataOut
 			}
 			join(t, nodes[0]).flood("t.flood", 1, last, 0)
 			for i, d := range done {
 				await(t, fmt.Sprint("subscriber ", i), d)
 			}
 			for i, n := range nodes[1:] {
-				if got := linkTo(nodes[0], n).FramesOut - before[i+1]; got != last {
+				if got := linkTo(nodes[0], n).DataOut - before[i+1]; got != last {
 					t.Errorf("%d frames to %s for %d events", got, n.name, last)
 				}
 			}
-			if s := nodes[0].Counters(); s.SlowClosed != 0 {
-				t.Errorf("%d sessions were closed", s.SlowClosed)
+			if closed := scrape.Sum(nodes[0].Metrics(), "kleeblatt_slow_consumers_closed_total"); closed != 0 {
+				t.Errorf("%d sessions were closed", closed)
 			}
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/worker"
@@ -138,9 +139,13 @@ func TestPollingSessionsAreListedAndCounted(t *testing.T) {
 		t.Errorf("the sessions have the transports %q, want %q", transports, want)
 	}
 
-	eventually(t, "one polling session is counted", func() bool { return n.Counters().PollingSessions == 1 })
+	eventually(t, "one polling session is counted", func() bool {
+		return scrape.Sum(n.Metrics(), "kleeblatt_longpoll_sessions") == 1
+	})
 	post(t, url, path+"/close", "")
-	eventually(t, "no polling session is counted", func() bool { return n.Counters().PollingSessions == 0 })
+	eventually(t, "no polling session is counted", func() bool {
+		return scrape.Sum(n.Metrics(), "kleeblatt_longpoll_sessions") == 0
+	})
 }
 
 func TestStatusOfUnreadableBodies(t *testing.T) {

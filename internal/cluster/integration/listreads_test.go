@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/transport"
@@ -301,7 +302,7 @@ func TestListReadsBeyondTheLimitDoNotWait(t *testing.T) {
 	if atOnce == 0 || later == 0 || atOnce+later != calls {
 		t.Errorf("got %d results at once and %d later, want some of each and %d in all", atOnce, later, calls)
 	}
-	if got := w.Nodes[0].Sample().Counters().NearWaitTimeouts; got == 0 {
+	if got := scrape.Sum(w.Nodes[0].Sample().Metrics(), "kleeblatt_near_wait_timeouts_total"); got == 0 {
 		t.Error("the metric does not count the reads that have not waited")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
@@ -102,11 +103,11 @@ func TestLossyResetEndsCallsOnBothEnds(t *testing.T) {
 	if got := callee.Loop.Sent - atCallee; got != 1 {
 		t.Errorf("%d messages for the callee", got)
 	}
-	c := a.Sample().Counters()
-	for _, n := range c.Lost {
-		if want := map[string]uint64{link.LostNames[link.LostEvent]: 7}[n.Label]; n.Label !=
-			link.LostNames[link.LostOther] && n.Value != want {
-			t.Errorf("%d of kind %s are counted as lost", n.Value, n.Label)
+	lost := a.Sample().Cluster.Mesh.Lost
+	for kind, n := range lost {
+		if want := map[string]uint64{link.LostNames[link.LostEvent]: 7}[link.LostNames[kind]]; link.LostNames[kind] !=
+			link.LostNames[link.LostOther] && n != want {
+			t.Errorf("%d of kind %s are counted as lost", n, link.LostNames[kind])
 		}
 	}
 	caller.Send(codec.AppendCall(nil, simtest.Serializer, 20, nil, "t.proc", simtest.Number(2, 0)))
@@ -245,10 +246,7 @@ func TestOnlyFailuresLogDiscardedFrames(t *testing.T) {
 			w.Advance(5 * time.Millisecond)
 		}
 		w.Advance(40 * time.Second)
-		var lost uint64
-		for _, c := range w.Nodes[0].Sample().Counters().Lost {
-			lost += c.Value
-		}
+		lost := scrape.Sum(w.Nodes[0].Sample().Metrics(), "kleeblatt_lost_total")
 		if lost == 0 || strings.Contains(log.String(), "discarded frames") == isGraceful {
 			t.Errorf("graceful: %v, lost: %v\n%s", isGraceful, lost, &log)
 		}

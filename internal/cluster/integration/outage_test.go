@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -172,8 +173,8 @@ func TestNewIncarnationCountsQueuedEventsAsLost(t *testing.T) {
 	w.Run()
 	w.Restore(b)
 	w.Advance(5 * time.Second)
-	c := a.Sample().Counters()
-	if lost := c.Lost[link.LostEvent].Value; sub.Sent != before || lost != 5 {
+	lost := scrape.Sum(a.Sample().Metrics(), `kleeblatt_lost_total{kind="event"}`)
+	if sub.Sent != before || lost != 5 {
 		t.Errorf("%d events of 5 have come, %d were counted as lost", sub.Sent-before, lost)
 	}
 }

@@ -60,8 +60,8 @@ func TestDeadNodeWithGeneratedNameDisappears(t *testing.T) {
 	}
 	o := w.Nodes[0].Cluster()
 	shown := func() (names []string) {
-		for _, l := range w.Nodes[0].Sample().Counters().Links {
-			names = append(names, l.Node)
+		for _, l := range w.Nodes[0].Sample().Cluster.Peers {
+			names = append(names, l.Name)
 		}
 		return names
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode/simtest"
 )
 
@@ -49,9 +50,9 @@ func TestUnusedRealmsAreFreed(t *testing.T) {
 	if got := subscriber.Take(); !strings.Contains(got, "live") {
 		t.Errorf("the subscriber got %q", got)
 	}
-	c := w.Nodes[0].Sample().Counters()
-	if len(c.RealmSessions) != 4 {
-		t.Errorf("the metrics list %v", c.RealmSessions)
+	listed := scrape.Values(string(w.Nodes[0].Sample().Metrics()), "kleeblatt_realm_sessions")
+	if len(listed) != 4 {
+		t.Errorf("the metrics list %v", listed)
 	}
 
 	subscriber.Leave()

@@ -152,7 +152,7 @@ func TestRealmThatOneNodeRemovesAndAddsAgain(t *testing.T) {
 		w.Join(0, "bank").Must("[17,", `[16,1,%s,"state",["stored"]]`, retainAndAck)
 		reloadRealms(w, 0)
 		w.Advance(pause)
-		if got := fmt.Sprint(w.Nodes[0].Sample().Counters().RealmSessions); strings.Contains(got, "bank") {
+		if got := string(w.Nodes[0].Sample().Metrics()); strings.Contains(got, `realm="bank"`) {
 			t.Errorf("the metrics list a removed realm: %v", got)
 		}
 		reloadRealms(w, 0, bank)

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/session/traffic"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/transport"
@@ -115,11 +115,14 @@ func TestSkippedCalleeIsReportedUntilItRecovers(t *testing.T) {
 	if text := s.alarmText(1, "callee_skipped"); !strings.Contains(text, fmt.Sprintf("session %d on node b", id)) {
 		t.Errorf("the alarm is %q, want session %d", text, id)
 	}
-	c := s.sample(1).Counters()
-	if c.InvocationsAbandoned != s.timeouts || c.InvocationsPending != 0 ||
-		int(c.Skipped)+s.timeouts != 60 || c.Rerouted != 0 {
+	text := s.sample(1).Metrics()
+	abandoned := scrape.Sum(text, "kleeblatt_invocations_abandoned")
+	pending := scrape.Sum(text, "kleeblatt_invocations_pending")
+	skipped := scrape.Sum(text, "kleeblatt_calls_skipped_total")
+	rerouted := scrape.Sum(text, "kleeblatt_calls_rerouted_total")
+	if abandoned != s.timeouts || pending != 0 || skipped+s.timeouts != 60 || rerouted != 0 {
 		t.Errorf("after %d timeouts: %d abandoned, %d pending, %d skipped, %d rerouted",
-			s.timeouts, c.InvocationsAbandoned, c.InvocationsPending, c.Skipped, c.Rerouted)
+			s.timeouts, abandoned, pending, skipped, rerouted)
 	}
 	want := fmt.Sprintf(`"abandoned":%d,"skipped":true`, s.timeouts)
 	if got := s.explain(); !strings.Contains(got, want) {
@@ -130,14 +133,15 @@ func TestSkippedCalleeIsReportedUntilItRecovers(t *testing.T) {
 	if got := s.explain(); strings.Contains(got, "abandoned") || strings.Contains(got, "skipped") {
 		t.Errorf("after the recovery, explain returns %s", got)
 	}
-	if text := s.alarmText(1, "callee_skipped"); text != "" || s.sample(1).Counters().InvocationsAbandoned != 0 {
+	if text := s.alarmText(1, "callee_skipped"); text != "" ||
+		scrape.Sum(s.sample(1).Metrics(), "kleeblatt_invocations_abandoned") != 0 {
 		t.Errorf("the callee has recovered, but is still reported: %q", text)
 	}
 }
 
 func TestCallersTimeoutsCountAsFailures(t *testing.T) {
 	t.Parallel()
-	for options, want := range map[string]uint64{
+	for options, want := range map[string]int{
 		timedOut:                           40,
 		`{"mode":"skip","x_timeout":true}`: 40,
 		`{"mode":"kill","x_timeout":true}`: 40,
@@ -148,10 +152,11 @@ func TestCallersTimeoutsCountAsFailures(t *testing.T) {
 		s.isFlaky = true
 		s.run(25, options, s.healthy)
 
-		c := s.sample(0).Counters()
-		if !slices.Contains(c.CallsFailed, admin.Count{Label: "timeout", Value: want}) ||
-			!slices.Contains(c.CallErrors, admin.Count{Label: "router", Value: want}) {
-			t.Errorf("%s: the metrics have %v and %v, want %d", options, c.CallsFailed, c.CallErrors, want)
+		metrics := s.sample(0).Metrics()
+		failed := scrape.Sum(metrics, `kleeblatt_calls_failed_total{reason="timeout"}`)
+		errors := scrape.Sum(metrics, `kleeblatt_call_errors_total{source="router"}`)
+		if failed != want || errors != want {
+			t.Errorf("%s: the metrics have %d timeouts and %d errors, want %d", options, failed, errors, want)
 		}
 		if text := s.alarmText(0, "calls_failing"); (text != "") != (want > 0) {
 			t.Errorf("%s: the alarm is %q", options, text)

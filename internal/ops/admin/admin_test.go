@@ -4,13 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
-	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -23,16 +20,15 @@ import (
 
 // fake is a node that returns the values that the test has set.
 type fake struct {
-	live     error
-	status   Status
-	counters Counters
-	summary  string
-	alarms   []alarm.Alarm
+	live    error
+	status  Status
+	summary string
+	alarms  []alarm.Alarm
 }
 
 func (f *fake) Live() error                     { return f.live }
 func (f *fake) Status() Status                  { return f.status }
-func (f *fake) Counters() Counters              { return f.counters }
+func (f *fake) Metrics() []byte                 { return []byte("kleeblatt_ready 1\n") }
 func (f *fake) Alarms() (string, []alarm.Alarm) { return f.summary, f.alarms }
 
 func busy() *fake {
@@ -49,51 +45,7 @@ func busy() *fake {
 				{Owner: "n2", Epoch: 3, Version: 41, Hash: "9f", Entries: 12},
 			},
 		},
-		counters: distinct(),
 	}
-}
-
-// distinct fills every field of Counters with a different number, which reveals a metric that reads
-// a wrong field, and a field that no metric reads. Each number is a hash of the field's path, so a
-// new field changes no other number. TestEveryMetric fails if two numbers collide.
-func distinct() Counters {
-	var c Counters
-	var fill func(v reflect.Value, path string)
-	fill = func(v reflect.Value, path string) {
-		n := 1000 + int64(crc32.ChecksumIEEE([]byte(path))%100_000_000)
-		switch {
-		case v.Type() == reflect.TypeFor[time.Time]():
-			v.Set(reflect.ValueOf(time.Unix(1_700_000_000, 0)))
-		case v.Type() == reflect.TypeFor[time.Duration]():
-			v.SetInt(n * int64(time.Second))
-		case v.Type() == reflect.TypeFor[Histogram]():
-			v.Set(reflect.ValueOf(Histogram{
-				Bounds: []time.Duration{time.Millisecond, time.Second}, Counts: []uint64{uint64(n) * 1000, 2, 3},
-				Seconds: 0.5,
-			}))
-		case v.Kind() == reflect.Bool:
-			v.SetBool(true)
-		case v.CanInt():
-			v.SetInt(n)
-		case v.CanUint():
-			v.SetUint(uint64(n))
-		case v.Kind() == reflect.String:
-			v.SetString(path[strings.LastIndexByte(path, '.')+1:])
-		case v.Kind() == reflect.Slice:
-			v.Set(reflect.MakeSlice(v.Type(), 2, 2))
-			for i := range 2 {
-				fill(v.Index(i), fmt.Sprintf("%s%d", path, i))
-			}
-		case v.Kind() == reflect.Struct:
-			for i := range v.NumField() {
-				fill(v.Field(i), path+"."+strings.ToLower(v.Type().Field(i).Name))
-			}
-		default:
-			panic(path)
-		}
-	}
-	fill(reflect.ValueOf(&c).Elem(), "")
-	return c
 }
 
 func get(t *testing.T, src Source, path, host string) (*http.Response, string) {
@@ -115,6 +67,7 @@ func TestResponsesMatchGoldenFiles(t *testing.T) {
 		live:   errors.New("loop 0 stands still"),
 	}
 	alone := busy()
+	alone.status.Release = "version"
 	alone.status.Reasons = []string{"alone"}
 	alone.status.Node = `<b>"n1"</b>`
 	cut := busy()
@@ -138,7 +91,6 @@ func TestResponsesMatchGoldenFiles(t *testing.T) {
 		{"alarms", "/alarms", cut, 200},
 		{"alarms-none", "/alarms", busy(), 200},
 		{"metrics", "/metrics", busy(), 200},
-		{"metrics-empty", "/metrics", empty, 200},
 		{"page", "/", alone, 200},
 		{"page-empty", "/", empty, 200},
 	} {
@@ -161,126 +113,6 @@ func TestClusterShape(t *testing.T) {
 		`"parts":[{"owner":"n2","epoch":3,"version":41,"hash":"9f","entries":12}],"digest":"c0ffee","sessions":3,"summary":"","alarms":[]}` + "\n"
 	if body != want {
 		t.Errorf("got  %swant %s", body, want)
-	}
-}
-
-// Every counter of the node appears once in the metrics, and every metric has values and a
-// description.
-func TestEveryMetric(t *testing.T) {
-	c := distinct()
-	text := string(appendMetrics(nil, &c))
-	name := regexp.MustCompile(`^(kleeblatt|process|go)(_[a-z]+)+$`)
-	seen := map[string]bool{}
-	described := func(metric, help string) {
-		if !name.MatchString(metric) || seen[metric] {
-			t.Errorf("%s: not a name, or twice", metric)
-		}
-		seen[metric] = true
-		if len(help) < 10 || !strings.HasSuffix(help, ".") || strings.ContainsAny(help, "\n\\") {
-			t.Errorf("%s: help %q", metric, help)
-		}
-	}
-	for _, m := range metrics {
-		described(m.name, m.help)
-		if strings.HasSuffix(m.name, "_total") != (m.kind == metricTypeCounter) {
-			t.Errorf("%s: counters end in _total and nothing else does", m.name)
-		}
-		if !strings.Contains(text, "\n"+m.name+"{") && !strings.Contains(text, "\n"+m.name+" ") {
-			t.Errorf("%s: no value", m.name)
-		}
-	}
-	for _, h := range histograms {
-		described(h.name, h.help)
-		if !strings.Contains(text, "\n"+h.name+"_count ") {
-			t.Errorf("%s: no value", h.name)
-		}
-	}
-	values := map[string]int{}
-	for _, line := range strings.Split(text, "\n") {
-		if line != "" && line[0] != '#' {
-			values[line[strings.LastIndexByte(line, ' ')+1:]]++
-		}
-	}
-	// These fields are reported in /cluster instead.
-	elsewhere := map[string]bool{"Parts.Epoch": true}
-	var check func(v reflect.Value, path string)
-	check = func(v reflect.Value, path string) {
-		want := ""
-		switch {
-		case v.Type() == reflect.TypeFor[time.Time](), v.Kind() == reflect.Bool, v.Kind() == reflect.String,
-			v.Type() == reflect.TypeFor[Histogram](): // TestHistogram
-			return
-		case v.Type() == reflect.TypeFor[time.Duration]():
-			want = fmt.Sprint(int64(time.Duration(v.Int()).Seconds()))
-		case v.CanInt(), v.CanUint():
-			want = fmt.Sprint(v.Interface())
-		case v.Kind() == reflect.Slice:
-			for i := range v.Len() {
-				check(v.Index(i), path)
-			}
-			return
-		case v.Kind() == reflect.Struct:
-			for i := range v.NumField() {
-				check(v.Field(i), strings.TrimPrefix(path+"."+v.Type().Field(i).Name, "."))
-			}
-			return
-		}
-		if values[want] != 1 && !elsewhere[path] {
-			t.Errorf("%s is exported %d times", path, values[want])
-		}
-	}
-	check(reflect.ValueOf(c), "")
-}
-
-func TestLabelsAreEscaped(t *testing.T) {
-	c := Counters{Dropped: []Count{{Label: "a\"b\\c\nd", Value: 1}}}
-	if text := string(appendMetrics(nil, &c)); !strings.Contains(text,
-		`kleeblatt_dropped_total{reason="a\"b\\c\nd"} 1`+"\n") {
-		t.Errorf("the metrics lack the label with its quote, backslash and newline escaped:\n%s", text)
-	}
-}
-
-// The buckets of a histogram are cumulative: each counts all durations up to its bound.
-func TestHistogram(t *testing.T) {
-	c := Counters{
-		CallTimes: Histogram{
-			Bounds:  []time.Duration{250 * time.Microsecond, time.Second},
-			Counts:  []uint64{2, 1, 4},
-			Seconds: 7.25,
-		},
-	}
-	const want = `# TYPE kleeblatt_call_duration_seconds histogram
-kleeblatt_call_duration_seconds_bucket{le="0.00025"} 2
-kleeblatt_call_duration_seconds_bucket{le="1"} 3
-kleeblatt_call_duration_seconds_bucket{le="+Inf"} 7
-kleeblatt_call_duration_seconds_sum 7.25
-kleeblatt_call_duration_seconds_count 7
-`
-	if text := string(appendMetrics(nil, &c)); !strings.Contains(text, want) {
-		t.Errorf("the metrics are\n%s\nwant them to contain\n%s", text, want)
-	}
-}
-
-// A metric that the system does not provide is omitted, because 0 open files would be wrong.
-func TestUnknownProcessMetricsAreOmitted(t *testing.T) {
-	if text := string(appendMetrics(nil, &Counters{})); strings.Contains(text, "\nprocess_") ||
-		strings.Contains(text, "_seconds -") {
-		t.Errorf("empty counters should give no process metrics or negative durations, but gave\n%s", text)
-	}
-}
-
-func TestMetricValueFormat(t *testing.T) {
-	for v, want := range map[float64]string{
-		0:       "0",
-		1:       "1",
-		1e15:    "1000000000000000",
-		0.00021: "0.00021",
-		-1:      "-1",
-		1 << 60: "1.152921504606847e+18",
-	} {
-		if got := string(appendSampleValue(nil, v)); got != want {
-			t.Errorf("%v: %s, want %s", v, got, want)
-		}
 	}
 }
 

@@ -19,10 +19,7 @@
 //	POST ─► Host check ──► token ──► action ──► Operator (the node) ──► a sentence
 //
 // The package holds no state of the node: it builds each response from the values that the Source
-// returns at that moment. One table defines the name, type, label, help and value of every counter
-// and gauge (metrics.go). Histograms and the metrics by URI have tables of their own
-// (metrics_histogram.go, metrics_uri.go). A test checks that the tables export every field of
-// Counters.
+// returns at that moment.
 //
 // /session, /explain for a user and /reload?all=true query every node (inspect.go, reload.go). One
 // wrapper around all routes writes the audit log, so a new POST route is logged without further

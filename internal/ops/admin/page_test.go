@@ -119,7 +119,7 @@ type changing struct {
 	mu    sync.Mutex
 	node  *fake
 	next  chan struct{}
-	drawn int // how often its counters were read
+	drawn int // how often its status was read
 }
 
 func (c *changing) Live() error                               { return nil }
@@ -128,6 +128,7 @@ func (c *changing) Explain(realm, uri string) ([]byte, error) { return c.node.Ex
 func (c *changing) Status() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.drawn++
 	return c.node.status
 }
 
@@ -137,12 +138,7 @@ func (c *changing) Alarms() (string, []alarm.Alarm) {
 	return c.node.summary, c.node.alarms
 }
 
-func (c *changing) Counters() Counters {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.drawn++
-	return c.node.counters
-}
+func (c *changing) Metrics() []byte { return nil }
 
 func (c *changing) Look() ClusterCheck {
 	c.mu.Lock()
@@ -262,8 +258,7 @@ func TestLinkMeter(t *testing.T) {
 		{time.Hour, 9999, 0}, {time.Second, 7, 0},
 	} {
 		at = at.Add(c.after)
-		if got := meter.updateRates(at,
-			[]LinkCounters{{Node: "n2", FramesIn: c.sum / 2, FramesOut: c.sum - c.sum/2}})["n2"]; got != c.want {
+		if got := meter.updateRates(at, []Member{{Name: "n2", Frames: c.sum}})["n2"]; got != c.want {
 			t.Errorf("%d: %d, want %d", i, got, c.want)
 		}
 	}

@@ -109,11 +109,10 @@ var tokenRequiredPageData = statusPageData{
 // newStatusPageData combines the node's status with the message rates of its links.
 func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) statusPageData {
 	s := h.source.Status()
-	c := h.source.Counters()
 	summary, alarms := h.source.Alarms()
 
 	p := statusPageData{
-		Node: s.Node, Version: c.Version, AcceptsTokens: h.loadTokens != nil && h.operator != nil,
+		Node: s.Node, Version: s.Release, AcceptsTokens: h.loadTokens != nil && h.operator != nil,
 		Grade: healthGradeNoAlarms, Summary: summary, About: readinessSentence(&s), Alarms: []pageAlarm{},
 		Nodes: []pageNode{
 			{
@@ -125,7 +124,7 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 				UnlinkedPeers: []string{},
 			},
 		},
-		Plugins: pagePlugins(c.Plugins), HasZones: s.hasZones(), Uptime: s.formatUptime(),
+		Plugins: pagePlugins(s.Plugins), HasZones: s.hasZones(), Uptime: s.formatUptime(),
 	}
 
 	switch {
@@ -142,7 +141,7 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 		p.Obstacles = append(p.Obstacles, pageObstacle{f.Problem(), f.Remedy})
 	}
 
-	rates := meter.updateRates(check.At, c.Links)
+	rates := meter.updateRates(check.At, s.Members)
 	for _, n := range check.Nodes {
 		isAbsentWithHistory := n.AbsentWithHistory && n.State != alarm.Reachable && n.State != alarm.Joining
 		d := pageNode{
@@ -158,9 +157,7 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 			d.Link = s.Members[i].Link
 			d.Via = s.Members[i].Via
 			d.RTTus = s.Members[i].RTTus
-		}
-		if i := slices.IndexFunc(c.Links, func(l LinkCounters) bool { return l.Node == n.Name }); i >= 0 {
-			d.Lost = c.Links[i].Lost + c.Links[i].Dropped
+			d.Lost = s.Members[i].LostFrames
 		}
 		p.Nodes = append(p.Nodes, d)
 	}
@@ -194,7 +191,7 @@ const (
 // updateRates records a reading of the link counters, and returns the client messages per second on
 // each link since the previous reading, by peer name. The result is empty if the previous reading
 // is older than maxRateSampleInterval.
-func (m *linkRateMeter) updateRates(now time.Time, links []LinkCounters) map[string]int {
+func (m *linkRateMeter) updateRates(now time.Time, peers []Member) map[string]int {
 	interval := now.Sub(m.lastReadingAt)
 	if interval < minRateSampleInterval {
 		return m.ratesByPeer
@@ -202,12 +199,11 @@ func (m *linkRateMeter) updateRates(now time.Time, links []LinkCounters) map[str
 
 	rates := map[string]int{}
 	frames := map[string]uint64{}
-	for i := range links {
-		l := &links[i]
-		sum := l.FramesOut + l.FramesIn
-		frames[l.Node] = sum
-		if before, known := m.frameCountByPeer[l.Node]; known && sum > before && interval <= maxRateSampleInterval {
-			rates[l.Node] = int(math.Ceil(float64(sum-before) / interval.Seconds()))
+	for _, p := range peers {
+		frames[p.Name] = p.Frames
+		before, known := m.frameCountByPeer[p.Name]
+		if known && p.Frames > before && interval <= maxRateSampleInterval {
+			rates[p.Name] = int(math.Ceil(float64(p.Frames-before) / interval.Seconds()))
 		}
 	}
 

@@ -325,9 +325,8 @@ func (h *handler) serveAlarms(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handler) serveMetrics(w http.ResponseWriter, _ *http.Request) {
-	c := h.source.Counters()
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	w.Write(appendMetrics(nil, &c))
+	w.Write(h.source.Metrics())
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

@@ -4,15 +4,19 @@
 // The package reads no other package's state. Its inputs are a Sample, which the node collects from
 // its loops, and typed events: the methods of Monitor and ClientLog.
 //
-//	Sample ─┬─▶ Counters ─▶ /metrics (internal/ops/admin writes them)
+//	Sample ─┬─▶ Metrics  ─▶ /metrics
 //	        ├─▶ Status   ─▶ /cluster
 //	        └─▶ Facts    ─▶ Monitor ─▶ alarms (internal/ops/alarm has the rules), timeline, log
 //
 // TrafficSource serves /traffic from the traffic reports of all nodes, and findings.go detects
 // problems in them.
 //
-// To add a metric, count it where it happens, include it in the Sample, and copy it in counters.go.
-// To add an alarm, add its rule to internal/ops/alarm, and fill in the facts that it needs in
+// One table defines the name, type, label, help and value of every counter and gauge (metrics.go).
+// Histograms and the metrics by URI have tables of their own (metrics_histogram.go,
+// metrics_uri.go).
+//
+// To add a metric, count it in a Stats that the Sample includes, and add its row to the table. To
+// add an alarm, add its rule to internal/ops/alarm, and fill in the facts that it needs in
 // facts.go.
 //
 // Owner: a Monitor has one goroutine, and its methods are safe for concurrent use, as are those of

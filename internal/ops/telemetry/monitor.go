@@ -112,19 +112,19 @@ func (m *Monitor) run(n Node, s *Sample) {
 }
 
 func (m *Monitor) sampleTimeline(s *Sample) {
-	c := s.Counters()
 	counts := timeline.Counters{
-		ReadAtMillis: time.Now().UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions,
-		MemoryBytes:    memoryInUse(),
-		CallLatencyP99: s.CallP99(),
+		ReadAtMillis:    time.Now().UnixMilli(),
+		DroppedMessages: collector(emitDropped).total(s) + collector(emitLostFrames).total(s),
+		MemoryBytes:     memoryInUse(),
+		CallLatencyP99:  s.CallP99(),
 	}
-
-	for _, x := range c.CallErrors {
-		counts.FailedCalls += x.Value
-	}
-	for _, lost := range [][]admin.Count{c.Dropped, c.Lost} {
-		for _, x := range lost {
-			counts.DroppedMessages += x.Value
+	for i := range s.Workers {
+		w := &s.Workers[i]
+		counts.Events += w.Events
+		counts.Calls += w.Calls
+		counts.Sessions += w.Sessions
+		for _, n := range w.CallErrors {
+			counts.FailedCalls += n
 		}
 	}
 
@@ -213,24 +213,29 @@ func (m *Monitor) LastCheck() admin.ClusterCheck {
 	}
 }
 
-// AddCounters adds the metrics of alarms, certificates and the last reload.
-func (m *Monitor) AddCounters(c *admin.Counters) {
+// AddMetrics adds to s the metrics of alarms, certificates and the last reload.
+func (m *Monitor) AddMetrics(s *Sample) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	for _, name := range alarm.Names() {
-		addCount(&c.AlarmsOpen, name, 0)
+		addCount(&s.OpenAlarms, name, 0)
 	}
 	for _, a := range m.alarms.Alarms() {
-		addCount(&c.AlarmsOpen, a.Name, 1)
+		addCount(&s.OpenAlarms, a.Name, 1)
 	}
 
 	for _, x := range m.certificates {
 		expiry := admin.Count{Label: x.Use, Value: uint64(max(0, x.Ends.Unix()))}
-		earliest := findOrAppend(&c.Certificates, expiry, func(c admin.Count) string { return c.Label })
+		earliest := findOrAppend(&s.CertificateExpiries, expiry, func(c admin.Count) string { return c.Label })
 		earliest.Value = min(earliest.Value, expiry.Value)
 	}
 
-	c.ReloadOK = m.reloadError == ""
-	c.ReloadedAt = m.configLoadedAt
+	s.ReloadOK = m.reloadError == ""
+	s.ReloadedAt = m.configLoadedAt
+}
+
+// addCount adds n to the count with that label, and appends the count if it is new.
+func addCount(counts *[]admin.Count, label string, n uint64) {
+	findOrAppend(counts, admin.Count{Label: label}, func(c admin.Count) string { return c.Label }).Value += n
 }

@@ -9,14 +9,29 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"kleeblatt/internal/ops/admin"
 )
+
+// ProcessMetrics holds the metrics that the OS and the Go runtime report for the node's process.
+// Unknown values are 0.
+type ProcessMetrics struct {
+	CPU           time.Duration // the user and system CPU time of the process
+	ResidentBytes uint64
+	VirtualBytes  uint64
+	Files         uint64 // open file descriptors, including sockets
+	FilesMax      uint64 // the limit on open file descriptors
+
+	GoVersion   string
+	Goroutines  uint64
+	Threads     uint64
+	Processors  uint64 // the value of GOMAXPROCS
+	HeapBytes   uint64 // the size of the allocated heap objects, including those not yet collected
+	MemoryLimit uint64 // the value of GOMEMLIMIT
+}
 
 // ReadProcessMetrics returns the metrics of the process. Those that come from /proc are 0 if it is
 // unavailable.
-func ReadProcessMetrics() admin.ProcessMetrics {
-	p := admin.ProcessMetrics{GoVersion: runtime.Version()}
+func ReadProcessMetrics() ProcessMetrics {
+	p := ProcessMetrics{GoVersion: runtime.Version()}
 	parseProcStat(&p, readProcFile("stat"))
 	p.Files = countOpenFiles()
 	p.FilesMax = parseFileLimit(readProcFile("limits"))
@@ -43,7 +58,7 @@ func readProcFile(name string) string {
 }
 
 // parseProcStat reads /proc/PID/stat.
-func parseProcStat(p *admin.ProcessMetrics, stat string) {
+func parseProcStat(p *ProcessMetrics, stat string) {
 	// The fields are numbered as in proc_pid_stat(5).
 	const (
 		userTime, systemTime = 14, 15

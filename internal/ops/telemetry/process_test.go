@@ -5,16 +5,14 @@ import (
 	"runtime"
 	"testing"
 	"time"
-
-	"kleeblatt/internal/ops/admin"
 )
 
 func TestReadStat(t *testing.T) {
 	t.Parallel()
 	const stat = "4242 (odd) S 1) R 1 4242 4242 0 -1 4194560 9000 0 0 0 350 50 0 0 20 0 12 0 777 1234567168 300 18446744073709551615 1 1 0\n"
-	var p admin.ProcessMetrics
+	var p ProcessMetrics
 	parseProcStat(&p, stat)
-	want := admin.ProcessMetrics{
+	want := ProcessMetrics{
 		CPU:           4 * time.Second,
 		VirtualBytes:  1234567168,
 		ResidentBytes: 300 * uint64(os.Getpagesize()),
@@ -23,9 +21,9 @@ func TestReadStat(t *testing.T) {
 		t.Errorf("%+v, want %+v", p, want)
 	}
 	for _, broken := range []string{"", "4242 (kleeblatt", "4242 (kleeblatt) S 1"} {
-		var p admin.ProcessMetrics
+		var p ProcessMetrics
 		parseProcStat(&p, broken)
-		if p != (admin.ProcessMetrics{}) {
+		if p != (ProcessMetrics{}) {
 			t.Errorf("the truncated stat line %q gave %+v, want no metrics", broken, p)
 		}
 	}

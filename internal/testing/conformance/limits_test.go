@@ -1,6 +1,10 @@
 package conformance
 
-import "testing"
+import (
+	"testing"
+
+	"kleeblatt/internal/testing/scrape"
+)
 
 // limitsFile configures roles and realms with low limits.
 const limitsFile = `
@@ -120,7 +124,7 @@ func TestRateSlowedThenClosed(t *testing.T) {
 				}
 			}
 		})
-		if n := p.nodes[0].Counters().RateClosed; n != 1 {
+		if n := scrape.Sum(p.nodes[0].Metrics(), "kleeblatt_rate_closed_total"); n != 1 {
 			t.Errorf("%d sessions were closed for exceeding their rate, want 1", n)
 		}
 	}, "--config", configFile(t, limitsFile), "--workers", "1")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -322,8 +323,9 @@ func TestP2_PBS_05_OneFrameCarriesAnEventToANode(t *testing.T) {
 // framesOut returns the number of frames that the first node has sent to each peer.
 func (p *place) framesOut() map[string]uint64 {
 	frames := map[string]uint64{}
-	for _, l := range p.nodes[0].Counters().Links {
-		frames[l.Node] = l.FramesOut
+	text := p.nodes[0].Metrics()
+	for _, m := range p.nodes[0].Status().Members {
+		frames[m.Name] = uint64(scrape.Sum(text, `kleeblatt_relay_out_total{node="`+m.Name+`"}`))
 	}
 	return frames
 }

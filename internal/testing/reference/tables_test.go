@@ -157,11 +157,11 @@ func (g *generator) metrics(prefixes ...string) string {
 		}
 		rows += row(code(name), kind, label, prose(help))
 	}
-	for _, e := range g.elements("internal/ops/admin", "metrics") {
+	for _, e := range g.elements("internal/ops/telemetry", "countersAndGauges") {
 		f := e.(*ast.CompositeLit).Elts
 		add(g.text(f[0]), g.text(f[1]), g.text(f[2]), g.text(f[3]))
 	}
-	for _, e := range g.elements("internal/ops/admin", "histograms") {
+	for _, e := range g.elements("internal/ops/telemetry", "histograms") {
 		f := e.(*ast.CompositeLit).Elts
 		add(g.text(f[0]), "histogram", "le", g.text(f[1]))
 	}
@@ -169,7 +169,7 @@ func (g *generator) metrics(prefixes ...string) string {
 		{"procedureMetrics", "counter", "realm, uri"}, {"procedureHistograms", "histogram", "realm, uri, le"},
 		{"topicMetrics", "counter", "realm, uri"},
 	} {
-		for _, e := range g.elements("internal/ops/admin", t.table) {
+		for _, e := range g.elements("internal/ops/telemetry", t.table) {
 			f := e.(*ast.CompositeLit).Elts
 			add(g.text(f[0]), t.kind, t.labels, g.text(f[1]))
 		}

@@ -63,6 +63,20 @@ func Values(text, name string) (values []float64) {
 	return values
 }
 
+// Sum returns the total of a count's series. It panics if there is none, so that a test cannot take
+// a misspelled name for 0.
+func Sum(text []byte, name string) (sum int) {
+	values := Values(string(text), name)
+	if values == nil {
+		panic("scrape: the metrics have no " + name)
+	}
+
+	for _, v := range values {
+		sum += int(v)
+	}
+	return sum
+}
+
 // View is a node's response to GET /cluster.
 type View struct {
 	Node    string

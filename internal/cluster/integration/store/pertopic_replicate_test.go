@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -109,12 +110,13 @@ func TestEvictionIsCounted(t *testing.T) {
 		p.publish(room, strings.Repeat("x", 1<<10), nil)
 	}
 	expect(t, w.read(w.live[0], tenant, "app.room.quiet"), "hello")
-	evicted, c := 100-len(w.read(w.live[0], tenant, room)), w.live[0].Sample().Counters()
-	reached := fmt.Sprint(c.LimitsReached)
-	if evicted == 0 || !strings.Contains(reached, fmt.Sprintf("{limits.history_bytes %d}", evicted)) ||
-		c.HistoryTopics != 2 || c.HistoryBytes > 64<<10 {
-		t.Errorf("%d events were evicted; the metrics have %s, %d topics and %d bytes",
-			evicted, reached, c.HistoryTopics, c.HistoryBytes)
+	evicted := 100 - len(w.read(w.live[0], tenant, room))
+	text := w.live[0].Sample().Metrics()
+	reached := scrape.Sum(text, `kleeblatt_limit_reached_total{limit="limits.history_bytes"}`)
+	topics := scrape.Sum(text, "kleeblatt_history_topics")
+	size := scrape.Sum(text, "kleeblatt_history_bytes")
+	if evicted == 0 || reached != evicted || topics != 2 || size > 64<<10 {
+		t.Errorf("%d events were evicted; the metrics have %d, %d topics and %d bytes", evicted, reached, topics, size)
 	}
 }
 

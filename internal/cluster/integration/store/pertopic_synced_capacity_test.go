@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
@@ -137,7 +138,8 @@ func TestOperatorsSeeUnderReplicatedTopics(t *testing.T) {
 		w.Advance(time.Minute)
 		sample := w.live[0].Sample()
 		got := [...]int{
-			sample.Status().UnderReplicatedTopics, sample.Counters().UnderReplicatedTopics,
+			sample.Status().UnderReplicatedTopics,
+			scrape.Sum(sample.Metrics(), "kleeblatt_history_under_replicated_topics"),
 			sample.Facts().UnderReplicatedTopics,
 		}
 		if got != [...]int{want, want, want} {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
@@ -29,7 +30,7 @@ func TestRevokeUser(t *testing.T) {
 	others = append(others, w.admitted("c", shop, w.token("joe", "4")))
 	w.Advance(2 * time.Minute)
 	w.open(others...)
-	if n := w.running["c"].Sample().Counters().Revocations; n != 1 {
+	if n := scrape.Sum(w.running["c"].Sample().Metrics(), "kleeblatt_revocations"); n != 1 {
 		t.Errorf("the metrics count %d revocations", n)
 	}
 }
@@ -131,7 +132,7 @@ func TestTokenWithExpFarBeyondLifetimeStaysRefused(t *testing.T) {
 		}
 		w.Advance(time.Minute)
 	}
-	if n := w.running["a"].Sample().Counters().Revocations; n != 0 {
+	if n := scrape.Sum(w.running["a"].Sample().Metrics(), "kleeblatt_revocations"); n != 0 {
 		t.Errorf("%d revocations have not expired", n)
 	}
 	w.admitted("a", shop,
