@@ -507,7 +507,6 @@ const (
 	OutboxNearlyFull
 	InputOverLimit // the node has dropped the client's partial message
 	OutboxSending
-	_ // transport.Unproven, which is not reported
 	OutboxKeepingPace
 	OutboxLagging
 	OutboxInBurst
