@@ -204,7 +204,8 @@ func TestUnreachable(t *testing.T) {
 
 func TestStatus(t *testing.T) {
 	answer := `{"node":"n1","epoch":5,"ready":true,"members":[{"name":"n2","epoch":6,"state":"reachable","link":"tcp","rtt_us":250}],` +
-		`"parts":[{"owner":"n1","epoch":5,"version":9,"hash":"aa","entries":4},{"owner":"n2","epoch":6,"version":0,"hash":"bb","entries":0}],"digest":"cc","sessions":7}`
+		`"parts":[{"owner":"n1","epoch":5,"version":9,"hash":"aa","entries":4},{"owner":"n2","epoch":6,"version":0,"hash":"bb","entries":0}],"digest":"cc","sessions":7,` +
+		`"release":"0.13","uptime_seconds":5,"summary":"Both nodes are connected."}`
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/cluster" {
 			http.NotFound(w, r)
@@ -214,7 +215,9 @@ func TestStatus(t *testing.T) {
 	defer server.Close()
 	admin := strings.TrimPrefix(server.URL, "http://")
 	_, out, complaints := ask(t.Context(), "status", "--admin", admin)
-	want := "node n1: ready, 7 sessions, digest cc\n\n" +
+	want := "node n1: ready, 7 sessions, digest cc\n" +
+		"release 0.13, uptime 5 s\n\n" +
+		"Both nodes are connected.\n\n" +
 		"NODE  STATE      LINK  RTT    ENTRIES  VERSION  EPOCH\n" +
 		"n1    self       -     -      4        9        5\n" +
 		"n2    reachable  tcp   250µs  0        0        6\n"

@@ -51,7 +51,7 @@ func parseProbeAck(b []byte) (incarnation Incarnation, checksum uint64, digest [
 		return Incarnation{}, 0, nil, false
 	}
 
-	incarnation = Incarnation{binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])}
+	incarnation = Incarnation{Epoch: binary.BigEndian.Uint64(b[1:]), Nonce: binary.BigEndian.Uint64(b[9:])}
 	checksum = binary.BigEndian.Uint64(b[17:])
 	return incarnation, checksum, b[probeAckHeaderBytes:], true
 }
