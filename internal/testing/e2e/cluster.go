@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"syscall"
 	"testing"
 
 	"kleeblatt/internal/testing/ports"
@@ -73,6 +74,18 @@ func (c *Cluster) AwaitMesh() {
 		if p.Program != nil && p.URL == "" { // releases before 0.6 report readiness before they open the port
 			Eventually(c.T, p.Name+" accepts clients", p.AcceptsClients)
 		}
+	}
+}
+
+// StopAll shuts all running nodes down together.
+func (c *Cluster) StopAll() {
+	c.T.Helper()
+	running := Running(c.Nodes)
+	for _, nd := range running {
+		nd.Signal(syscall.SIGTERM)
+	}
+	for _, nd := range running {
+		nd.AwaitExit()
 	}
 }
 

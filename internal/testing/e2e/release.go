@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 )
 
@@ -61,13 +60,13 @@ func (r Release) Before(version string) bool { return releaseIndex(r.Version) < 
 // versions never meet. It waits for a full mesh.
 func (c *Cluster) RestartAllWith(program func() (string, error)) {
 	c.T.Helper()
-	for _, p := range c.Nodes {
-		p.Signal(syscall.SIGTERM)
-	}
-	for _, p := range c.Nodes {
-		p.AwaitExit()
-	}
+	c.StopAll()
+	c.StartAllWith(program)
+}
 
+// StartAllWith starts every node with a program, and waits for a full mesh.
+func (c *Cluster) StartAllWith(program func() (string, error)) {
+	c.T.Helper()
 	for _, p := range c.Nodes {
 		p.Program = program
 		p.Start()

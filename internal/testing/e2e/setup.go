@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"kleeblatt/internal/testing/testutil"
@@ -74,18 +73,6 @@ func (s *Setup) Start(nodes ...*Node) {
 		nd.Run(slices.Concat(nd.Prefix, []string{Built(s.T, Build), "serve"}, nd.Flags))
 	}
 	s.AwaitMesh()
-}
-
-// StopAll shuts all running nodes down together.
-func (s *Setup) StopAll() {
-	s.T.Helper()
-	running := Running(s.Nodes)
-	for _, nd := range running {
-		nd.Signal(syscall.SIGTERM)
-	}
-	for _, nd := range running {
-		nd.AwaitExit()
-	}
 }
 
 // Shell runs a script in the directory as if on a node's machine, where the kleeblatt command finds

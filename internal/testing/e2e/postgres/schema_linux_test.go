@@ -27,8 +27,9 @@ func (s *site) runTool(program, user string, args ...string) {
 
 func TestMigrationFromRelease07(t *testing.T) {
 	s := newSite(t)
-	old := e2e.ReleaseOf("0.7")
-	oldSchema, err := e2e.Execute("", e2e.Built(t, old.Program), "postgres-schema")
+	commit := e2e.ReleaseOf("0.7").Commit
+	e2e.NeedCommit(t, commit)
+	oldSchema, err := e2e.Execute("", "git", "show", commit+":internal/node/pgrelay/schema.sql")
 	s.must(err)
 	s.sql(`DROP SCHEMA kleeblatt CASCADE;
 		CREATE USER owner; CREATE USER app; CREATE USER nodes; CREATE USER backup; CREATE USER auditor; CREATE USER anon;
@@ -42,7 +43,7 @@ func TestMigrationFromRelease07(t *testing.T) {
 
 	c := e2e.NewCluster(t, 1)
 	node := c.Nodes[0]
-	node.Program = old.Program
+	node.Program = e2e.LastRelease.Program
 	s.startCluster(c, s.urlOf("nodes"), withTokens)
 	s.denied.Store(relayUser+" other.refused", true)
 	refused := s.publish("other.refused", 1)

@@ -14,7 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/store/boltstore"
+	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
@@ -23,23 +26,21 @@ import (
 // These tests check that the stored events and revocations of a release reach this version, by
 // disk, backup and handover.
 
-// archive is the state that a cluster has acknowledged.
+// archive is the state that a cluster has acknowledged. The exported fields are recorded.
 type archive struct {
 	t       *testing.T
 	mu      sync.Mutex
-	events  map[string][]string // by topic: PUBLISHER/NUMBER, each publisher's in order
-	states  []string            // the topics of retained events
-	revoked []string            // tokens
+	Events  map[string][]string // by topic: PUBLISHER/NUMBER, each publisher's in order
+	States  []string            // the topics of retained events
+	Backup  []byte
+	revoked []string // tokens, which expire too soon for a recording
 }
 
-// newArchive returns a cluster of a release that has not been started yet.
-func newArchive(t *testing.T, r e2e.Release, nodes int, realm, config string) (*e2e.Cluster, *archive) {
+// newArchive returns a cluster that has not been started yet.
+func newArchive(t *testing.T, nodes int, realm, config string) (*e2e.Cluster, *archive) {
 	c := e2e.NewCluster(t, nodes, "--realm", realm, "--config", testutil.TempFile(t, "node.yaml", config),
 		"--admin-token-file", testutil.TempFile(t, "token", e2e.ArchiveToken))
-	for _, p := range c.Nodes {
-		p.Program = r.Program
-	}
-	return c, &archive{t: t, events: map[string][]string{}}
+	return c, &archive{t: t, Events: map[string][]string{}}
 }
 
 // write publishes to the plain history and to a room, and retains an event. Any goroutine may call
@@ -54,9 +55,9 @@ func (a *archive) write(ctx context.Context, c *client.Client, publisher string,
 		}
 		a.mu.Lock()
 		if topic == state {
-			a.states = append(a.states, state)
+			a.States = append(a.States, state)
 		} else {
-			a.events[topic] = append(a.events[topic], value)
+			a.Events[topic] = append(a.Events[topic], value)
 		}
 		a.mu.Unlock()
 	}
@@ -74,7 +75,7 @@ func (a *archive) fill(p *e2e.Node, name string) {
 			t.Fatal(err)
 		}
 	}
-	a.events["com.short"] = []string{name + "/1", name + "/2"}
+	a.Events["com.short"] = []string{name + "/1", name + "/2"}
 	for n := range 3 {
 		e2e.Publish(t, c, "com.short", fmt.Sprint(name, "/", n))
 	}
@@ -88,7 +89,7 @@ func (a *archive) expect(p *e2e.Node, when string) {
 	c := e2e.Connect(t, client.Config{NoReconnect: true}, p.WS())
 	defer c.Close()
 	byPublisher := func(a, b string) int { return strings.Compare(filepath.Dir(a), filepath.Dir(b)) }
-	for topic, acknowledged := range a.events {
+	for topic, acknowledged := range a.Events {
 		e2e.Subscribe(t, c, topic)
 		found, _ := e2e.Call(t, c, "wamp.subscription.lookup", topic)
 		var id uint64
@@ -117,88 +118,124 @@ func (a *archive) expect(p *e2e.Node, when string) {
 }
 
 func (a *archive) hasStates(p *e2e.Node) bool {
-	return int(p.Metric("kleeblatt_retained_events", "")) == len(a.states)
+	return int(p.Metric("kleeblatt_retained_events", "")) == len(a.States)
 }
 
 func TestReleaseStoreAndBackupOpen(t *testing.T) { e2e.EachReleaseSince(t, "0.3", storeAndBackupOpen) }
 
-func storeAndBackupOpen(t *testing.T, r e2e.Release) {
-	c, a := newArchive(t, r, 1, "realm1,durable,retain-for=30d", e2e.ArchiveConfig)
-	p := c.Nodes[0]
-	restart := func(program func() (string, error), data string) {
-		p.Stop()
-		p.Program = program
-		p.Data = data
-		p.Start()
-		c.AwaitMesh()
-	}
-	older := filepath.Join(t.TempDir(), "older.db")
-	newer := filepath.Join(t.TempDir(), "newer.db")
-	p.Start()
-	c.AwaitMesh()
-	a.fill(p, "old")
-	p.Operate(r.Program, "backup", older)
+// agingRealm has a lifetime, which is stored with the data, but outlasts the recordings.
+const agingRealm = "realm1,durable,retain-for=36500d"
 
-	restart(e2e.Build, p.Data)
+func restartIn(c *e2e.Cluster, program func() (string, error), data string) {
+	c.StopAll()
+	c.Nodes[0].Data = data
+	c.StartAllWith(program)
+}
+
+func storeAndBackupOpen(t *testing.T, r e2e.Release) {
+	c, a := newArchive(t, 1, agingRealm, e2e.ArchiveConfig)
+	p := c.Nodes[0]
+	upgradeFrom(c, r, "store", a, func() {
+		a.fill(p, "old")
+
+		path := filepath.Join(t.TempDir(), "backup.db")
+		p.Operate(r.Program, "backup", path)
+		var err error
+		a.Backup, err = os.ReadFile(path)
+		must(t, "read the backup", err)
+	})
 	a.expect(p, "with the store of the release")
-	restart(e2e.Build, t.TempDir())
-	if out := p.Operate(e2e.Build, "restore", older); out != fmt.Sprintf("Merged %d records.", 3*e2e.ArchiveRooms+2+1) {
+
+	backup := testutil.TempFile(t, "backup.db", string(a.Backup))
+	expectStoredBan(t, backup, "old")
+	restartIn(c, e2e.Build, t.TempDir())
+	if out := p.Operate(e2e.Build, "restore", backup); out != fmt.Sprintf("Merged %d records.", 3*e2e.ArchiveRooms+2+1) {
 		t.Errorf("restore prints %q", out)
 	}
 	a.expect(p, "with the backup of the release")
+}
 
+// expectStoredBan decodes the revocation of a user in a file. A login cannot show a recorded one,
+// because it has expired with the user's tokens.
+func expectStoredBan(t *testing.T, path, user string) {
+	t.Helper()
+	file, err := boltstore.Inspect(path)
+	must(t, "inspect "+path, err)
+
+	var got []revocation.Key
+	for _, r := range file.Records {
+		if kind, _, _ := durable.ParseKey(r.Key); kind == durable.KindRevocation {
+			entries, err := revocation.ParseEntries([]byte(r.Value))
+			must(t, "decode a revocation", err)
+			got = append(got, entries[0].Key)
+		}
+	}
+	if want := []revocation.Key{{Realm: "realm1", Kind: revocation.User, ID: user}}; !slices.Equal(got, want) {
+		t.Errorf("%s has the revocations %v, want %v", path, got, want)
+	}
+}
+
+// TestReleaseOpensNewerStoreAndBackup rolls a node back to the last release.
+func TestReleaseOpensNewerStoreAndBackup(t *testing.T) {
+	t.Parallel()
+	last := e2e.LastRelease.Program
+	c, a := newArchive(t, 1, agingRealm, e2e.ArchiveConfig)
+	p := c.Nodes[0]
+	c.StartAllWith(last)
+	a.fill(p, "old")
+	c.RestartAllWith(e2e.Build)
 	a.fill(p, "new")
+
+	older := filepath.Join(t.TempDir(), "older.db")
+	newer := filepath.Join(t.TempDir(), "newer.db")
 	p.Operate(e2e.Build, "backup", newer)
-	p.Operate(r.Program, "backup", older)
-	p.Operate(r.Program, "backup", older) // an existing backup may be overwritten
-	restart(r.Program, p.Data)
+	p.Operate(last, "backup", older)
+	p.Operate(last, "backup", older) // an existing backup may be overwritten
+
+	c.RestartAllWith(last)
 	a.expect(p, "the release with a newer store")
-	for _, command := range []func() (string, error){r.Program, e2e.Build} {
-		restart(r.Program, t.TempDir())
+	for _, command := range []func() (string, error){last, e2e.Build} {
+		restartIn(c, last, t.TempDir())
 		p.Operate(command, "restore", newer)
 		a.expect(p, "the release with a newer backup")
 	}
+
 	data := t.TempDir()
-	if err := os.Rename(newer, filepath.Join(data, "store.db")); err != nil {
-		t.Fatal(err)
-	}
-	restart(e2e.Build, data)
+	must(t, "move the backup", os.Rename(newer, filepath.Join(data, "store.db")))
+	restartIn(c, e2e.Build, data)
 	a.expect(p, "with a backup as the store")
 }
 
 // twoDisksConfig makes the rooms wait for two disks, which releases since 0.5 support.
-var twoDisksConfig = strings.Replace(e2e.ArchiveConfig, "per_topic=1000", "per_topic=1000,max_age=7d,disks=2", 1)
+var twoDisksConfig = strings.Replace(e2e.ArchiveConfig, "per_topic=1000", "per_topic=1000,max_age=3650d,disks=2", 1)
 
 // TestReleaseStoresOfAClusterOpen stops a cluster of each release, and starts this version on its
 // stores.
 func TestReleaseStoresOfAClusterOpen(t *testing.T) {
 	e2e.EachReleaseSince(t, "0.3", func(t *testing.T, r e2e.Release) {
-		configs := map[string]string{"durable": e2e.ArchiveConfig}
+		configs := map[string]string{"cluster": e2e.ArchiveConfig}
 		if !r.Before("0.5") {
-			configs["two disks"] = twoDisksConfig
+			configs["disks"] = twoDisksConfig
 		}
 
 		for name, config := range configs {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				storesOfClusterOpen(t, r, config)
+				storesOfClusterOpen(t, r, name, config)
 			})
 		}
 	})
 }
 
-func storesOfClusterOpen(t *testing.T, r e2e.Release, config string) {
-	c, a := newArchive(t, r, 3, e2e.DurableRealm, config)
-	for _, p := range c.Nodes {
-		p.Start()
-	}
-	c.AwaitMesh()
-	a.fill(c.Nodes[0], "old")
-	for _, p := range c.Nodes {
-		e2e.Eventually(t, p.Name+" has all retained events", func() bool { return a.hasStates(p) })
-	}
+func storesOfClusterOpen(t *testing.T, r e2e.Release, name, config string) {
+	c, a := newArchive(t, 3, e2e.DurableRealm, config)
+	upgradeFrom(c, r, name, a, func() {
+		a.fill(c.Nodes[0], "old")
+		for _, p := range c.Nodes {
+			e2e.Eventually(t, p.Name+" has all retained events", func() bool { return a.hasStates(p) })
+		}
+	})
 
-	c.RestartAllWith(e2e.Build)
 	for _, p := range c.Nodes {
 		a.expect(p, "after the upgrade")
 	}
@@ -223,16 +260,15 @@ func rollingUpgrade(t *testing.T, r e2e.Release) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, a := newArchive(t, r, 3, s.realm, s.config)
+			c, a := newArchive(t, 3, s.realm, s.config)
 			if _, err := e2e.Build(); err != nil { // the publishers would fill the histories while it compiles
 				t.Fatal(err)
 			}
 			var urls []string
 			for _, p := range c.Nodes {
-				p.Start()
 				urls = append(urls, p.WS())
 			}
-			c.AwaitMesh()
+			c.StartAllWith(r.Program)
 			a.fill(c.Nodes[0], "before")
 
 			var publishers sync.WaitGroup

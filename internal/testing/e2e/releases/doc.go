@@ -1,4 +1,12 @@
-// Package releases tests the two promises of docs/operate/upgrading.md with the released versions,
-// which it builds from the git history. This version must open the stored data of every release,
-// but shares a cluster only with the last one.
+// Package releases tests the two promises of docs/operate/upgrading.md. This version must open the
+// stored data of every release, but shares a cluster only with the last one.
+//
+// The tests build the last release from the git history. The data of the earlier releases is in
+// testdata, as their binaries wrote it in the same tests. After adding a release to package e2e,
+// record the one before it:
+//
+//	KLEEBLATT_PROCESSES=1 go test ./internal/testing/e2e/releases -record
+//
+// That writes only the missing files. Each is a zip archive with the data directory of every node,
+// and with facts.json, which says what the test expects of them.
 package releases

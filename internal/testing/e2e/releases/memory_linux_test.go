@@ -23,9 +23,10 @@ const (
 
 var largePadding = strings.Repeat("x", 24<<10)
 
-// newSmallArchive starts nodes of release 0.8 that see a small machine in /proc/meminfo.
-func newSmallArchive(t *testing.T, nodes int, config string) (*e2e.Cluster, *archive) {
-	c, a := newArchive(t, e2e.ReleaseOf("0.8"), nodes, e2e.DurableRealm, config)
+// upgradeSmallArchive starts nodes that see a small machine in /proc/meminfo, on the large events
+// that release 0.8 has stored there.
+func upgradeSmallArchive(t *testing.T, name string, nodes, events int, config string) (*e2e.Cluster, *archive) {
+	c, a := newArchive(t, nodes, e2e.DurableRealm, config)
 	meminfo := testutil.TempFile(t, "meminfo", fmt.Sprintf("MemTotal: %d kB\n", smallMachineKiB))
 	prefix := []string{
 		"unshare", "--mount", "sh", "-c",
@@ -37,9 +38,8 @@ func newSmallArchive(t *testing.T, nodes int, config string) (*e2e.Cluster, *arc
 
 	for _, p := range c.Nodes {
 		p.Prefix = prefix
-		p.Start()
 	}
-	c.AwaitMesh()
+	upgradeFrom(c, e2e.ReleaseOf("0.8"), name, a, func() { a.fillWithLargeEvents(c.Nodes[0], events) })
 	return c, a
 }
 
@@ -48,15 +48,15 @@ func (a *archive) fillWithLargeEvents(p *e2e.Node, n int) {
 	c := e2e.Connect(a.t, client.Config{NoReconnect: true}, p.WS())
 	defer c.Close()
 	for range n {
-		i := len(a.states)
+		i := len(a.States)
 		room := fmt.Sprint("com.room.", i%e2e.ArchiveRooms)
 		state := fmt.Sprint("com.state.", i)
 		value := fmt.Sprint("large/", i, largePadding)
 		e2e.Publish(a.t, c, room, value)
 		e2e.RetainFor(a.t, c, state, 0, value)
 
-		a.events[room] = append(a.events[room], value)
-		a.states = append(a.states, state)
+		a.Events[room] = append(a.Events[room], value)
+		a.States = append(a.States, state)
 	}
 }
 
@@ -72,24 +72,23 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 	for key, config := range map[string]string{
 		"limits.history_bytes": e2e.ArchiveConfig,
 		"limits.synced_history_bytes": strings.Replace(e2e.ArchiveConfig,
-			"per_topic=1000", "per_topic=1000,max_age=1h,disks=1", 1),
+			"per_topic=1000", "per_topic=1000,max_age=3650d,disks=1", 1),
 	} {
 		t.Run(key, func(t *testing.T) {
 			t.Parallel()
-			c, a := newSmallArchive(t, 1, config)
+			c, a := upgradeSmallArchive(t, "full-"+strings.TrimPrefix(key, "limits."), 1, eventsBeyondSmallBudgets, config)
 			p := c.Nodes[0]
-			a.fillWithLargeEvents(p, eventsBeyondSmallBudgets)
-
-			for _, when := range []string{"after the upgrade", "after a restart"} {
-				restartWith(p, e2e.Build)
-				c.AwaitMesh()
+			expectWhole := func(when string) {
 				a.fillWithLargeEvents(p, 1)
 				a.expect(p, when)
 				awaitKeptBudgets(p, key, "limits.retained_total")
 			}
 
-			restartWith(p, e2e.ReleaseOf("0.8").Program)
-			c.AwaitMesh()
+			expectWhole("after the upgrade")
+			c.RestartAllWith(e2e.Build)
+			expectWhole("after a restart")
+
+			c.RestartAllWith(e2e.LastRelease.Program)
 			a.expect(p, "after a rollback")
 		})
 	}
@@ -97,11 +96,8 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 
 func TestReleaseSmallStoreGetsTheBudgetsOfItsMachine(t *testing.T) {
 	t.Parallel()
-	c, a := newSmallArchive(t, 1, e2e.ArchiveConfig)
+	c, a := upgradeSmallArchive(t, "small", 1, 2, e2e.ArchiveConfig)
 	p := c.Nodes[0]
-	a.fillWithLargeEvents(p, 2)
-	restartWith(p, e2e.Build)
-	c.AwaitMesh()
 	a.expect(p, "after the upgrade")
 
 	publisher := e2e.Connect(t, client.Config{NoReconnect: true}, p.WS())
@@ -118,9 +114,7 @@ func TestReleaseSmallStoreGetsTheBudgetsOfItsMachine(t *testing.T) {
 // A node that has lost its disk finds the data, and the budgets that it needs, only on its peer.
 func TestReleaseFullStoreReachesAnEmptyPeerOnASmallMachine(t *testing.T) {
 	t.Parallel()
-	c, a := newSmallArchive(t, 2, e2e.ArchiveConfig)
-	a.fillWithLargeEvents(c.Nodes[0], eventsBeyondSmallBudgets)
-	c.RestartAllWith(e2e.Build)
+	c, a := upgradeSmallArchive(t, "full-cluster", 2, eventsBeyondSmallBudgets, e2e.ArchiveConfig)
 
 	emptied := c.Nodes[1]
 	emptied.Data = t.TempDir()

@@ -89,16 +89,25 @@ func openPage(n *e2e.Node) *movingPage {
 // TestReleasePositionsStayValid resumes a page after its node has been upgraded.
 func TestReleasePositionsStayValid(t *testing.T) {
 	e2e.EachReleaseSince(t, "0.7", func(t *testing.T, r e2e.Release) {
-		c := startDurableNode(t, r)
+		c := newDurableNode(t)
 		n := c.Nodes[0]
-		receipt := publishOnceThrough(n, 1, "")
-		page := openPage(n)
-		page.Conn.Close()
+		var saved struct {
+			Receipt       string
+			Position      any
+			SincePosition [][2]uint64
+		}
+		upgradeFrom(c, r, "position", &saved, func() {
+			saved.Receipt = publishOnceThrough(n, 1, "")
+			page := openPage(n)
+			page.Conn.Close()
+			saved.Position = page.position
+			saved.SincePosition = page.sincePosition
+		})
 
-		c.RestartAllWith(e2e.Build)
+		page := &movingPage{position: saved.Position, sincePosition: saved.SincePosition}
 		page.allowedGaps = []string{"evicted", "unreachable"} // the replay buffers have ended with the node
 		page.resumeOn(n)
-		publishOnceThrough(n, 2, receipt)
+		publishOnceThrough(n, 2, saved.Receipt)
 		for len(page.shown) == 0 {
 			page.receive()
 		}

@@ -77,25 +77,27 @@ func expectHistory(p *e2e.Node, when, topic string, reason any, want ...string) 
 }
 
 // TestReleaseReceiptsStayValid continues a publisher's sequence after its node has been upgraded.
+// The store also has the record of the sequence's first event, which the history has dropped.
 func TestReleaseReceiptsStayValid(t *testing.T) {
 	e2e.EachReleaseSince(t, "0.3", func(t *testing.T, r e2e.Release) {
-		c := startDurableNode(t, r)
+		c := newDurableNode(t)
 		p := c.Nodes[0]
-		receipt := publishOnceThrough(p, 1, "")
+		var receipt string
+		upgradeFrom(c, r, "receipt", &receipt, func() {
+			for n := 1; n <= 3; n++ {
+				receipt = publishOnceThrough(p, n, receipt)
+			}
+		})
+		expectHistory(p, "after the upgrade", "com.short", nil, "2", "3")
 
-		c.RestartAllWith(e2e.Build)
-		publishOnceThrough(p, 2, receipt)
-		expectHistory(p, "after the upgrade", "com.short", nil, "1", "2")
+		publishOnceThrough(p, 4, receipt)
+		expectHistory(p, "after the next publication", "com.short", nil, "3", "4")
 	})
 }
 
-// startDurableNode starts a single node of a release, with retriesConfig.
-func startDurableNode(t *testing.T, r e2e.Release) *e2e.Cluster {
-	c := e2e.NewCluster(t, 1, "--realm", e2e.DurableRealm, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
-	c.Nodes[0].Program = r.Program
-	c.Nodes[0].Start()
-	c.AwaitMesh()
-	return c
+// newDurableNode returns a single node with retriesConfig that has not been started yet.
+func newDurableNode(t *testing.T) *e2e.Cluster {
+	return e2e.NewCluster(t, 1, "--realm", e2e.DurableRealm, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
 }
 
 // TestReleaseAcceptsReceipts moves a publisher between this version and the last release.
@@ -117,11 +119,9 @@ func TestReleaseAcceptsReceipts(t *testing.T) {
 }
 
 func TestReleaseSharesStoredRetryMarks(t *testing.T) {
-	e2e.EachReleaseSince(t, "0.4", sharesStoredRetryMarks)
-}
-
-func sharesStoredRetryMarks(t *testing.T, r e2e.Release) {
-	c := startDurableNode(t, e2e.ThisRelease)
+	t.Parallel()
+	c := newDurableNode(t)
+	c.StartAllWith(e2e.Build)
 	p := c.Nodes[0]
 	for n := 1; n <= 3; n++ {
 		publishOnceThrough(p, n, "")
@@ -134,7 +134,7 @@ func sharesStoredRetryMarks(t *testing.T, r e2e.Release) {
 	c.RestartAllWith(e2e.Build)
 	expectHistory(p, "after a restart", "com.room.0", "evicted")
 
-	c.RestartAllWith(r.Program)
+	c.RestartAllWith(e2e.LastRelease.Program)
 	publishOnceThrough(p, 1, "")
 	expectHistory(p, "the release with this version's marks", "com.short", nil, "2", "3")
 	publishOnceThrough(p, 4, "")

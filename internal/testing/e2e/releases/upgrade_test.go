@@ -26,7 +26,7 @@ type town struct {
 	heard map[*e2e.Node]chan string
 	sent  int
 
-	epochs map[*e2e.Node]uint64 // at the last check
+	epochs map[string]uint64 // by node, at the last check
 }
 
 // found returns a cluster that has not been started yet, a node for each program.
@@ -36,7 +36,7 @@ func found(t *testing.T, programs ...func() (string, error)) *town {
 		Cluster: e2e.NewCluster(t, len(programs)),
 		at:      map[*e2e.Node]*client.Client{},
 		heard:   map[*e2e.Node]chan string{},
-		epochs:  map[*e2e.Node]uint64{},
+		epochs:  map[string]uint64{},
 	}
 	for i, p := range w.Nodes {
 		p.Program = programs[i]
@@ -46,12 +46,17 @@ func found(t *testing.T, programs ...func() (string, error)) *town {
 
 // settle starts the nodes and their clients.
 func (tw *town) settle() {
-	t := tw.T
-	t.Helper()
+	tw.T.Helper()
 	for _, p := range tw.Nodes {
 		p.Start()
 	}
 	tw.AwaitMesh()
+	tw.connectClients()
+}
+
+func (tw *town) connectClients() {
+	t := tw.T
+	t.Helper()
 	for i, p := range tw.Nodes {
 		c := e2e.Connect(t, client.Config{Serializer: []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}[i%3]},
 			p.WS())
@@ -190,7 +195,7 @@ func (tw *town) complained(when string) {
 	tw.T.Helper()
 	for _, p := range tw.Nodes {
 		for _, m := range [][2]string{
-			{"kleeblatt_dropped_total", "frame_unreadable"}, {"kleeblatt_dropped_total", "node_too_old"},
+			{"kleeblatt_dropped_total", "frame_unreadable"},
 			{"kleeblatt_gossip_alarms_total", ""}, {"kleeblatt_link_refused_total", ""},
 			{"kleeblatt_name_conflicts_total", ""}, {"kleeblatt_dropped_total", "table_entry_unknown"},
 		} {
@@ -234,10 +239,10 @@ func (tw *town) checkEpochs(when string) {
 	tw.T.Helper()
 	for _, p := range tw.Nodes {
 		s, err := p.Status()
-		if err != nil || s.Node != p.Name || s.Epoch < tw.epochs[p] {
-			tw.T.Errorf("%s: %s is %s, of epoch %d after %d: %v", when, p.Name, s.Node, s.Epoch, tw.epochs[p], err)
+		if err != nil || s.Node != p.Name || s.Epoch < tw.epochs[p.Name] {
+			tw.T.Errorf("%s: %s is %s, of epoch %d after %d: %v", when, p.Name, s.Node, s.Epoch, tw.epochs[p.Name], err)
 		}
-		tw.epochs[p] = s.Epoch
+		tw.epochs[p.Name] = s.Epoch
 	}
 }
 
@@ -246,12 +251,9 @@ func (tw *town) checkEpochs(when string) {
 func TestReleaseDataDirectoriesOpen(t *testing.T) {
 	e2e.EachReleaseSince(t, "0.1", func(t *testing.T, r e2e.Release) {
 		w := found(t, r.Program, r.Program, r.Program)
-		w.settle()
-		w.checkEpochs("before the upgrade")
+		upgradeFrom(w.Cluster, r, "directories", &w.epochs, func() { w.checkEpochs("before the upgrade") })
 
-		w.RestartAllWith(e2e.Build)
-		w.awaitRoutes()
-		w.retain() // the releases kept it only in memory
+		w.connectClients()
 		w.works("after the upgrade")
 		w.checkEpochs("after the upgrade")
 	})

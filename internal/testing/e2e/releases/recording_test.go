@@ -1,0 +1,113 @@
+//go:build unix
+
+package releases
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"flag"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/testing/e2e"
+)
+
+var recordsMissing = flag.Bool("record", false, "build the earlier releases, and write the missing files in testdata")
+
+// recordedFacts is the file facts.json of a recording.
+type recordedFacts struct {
+	Addresses []string // the gossip address of each node
+	Expected  any
+}
+
+// upgradeFrom starts this version on the data directories that a release has left behind. The
+// function write creates the data in a running cluster of that release, and describes it in
+// expected, which is a pointer. For an earlier release than the last, both come from the recording
+// with the given name, so nothing in the data may expire.
+func upgradeFrom(c *e2e.Cluster, r e2e.Release, name string, expected any, write func()) {
+	t := c.T
+	t.Helper()
+	path := filepath.Join("testdata", r.Version, name+".zip")
+	_, err := os.Stat(path)
+
+	switch {
+	case r.Version == e2e.LastRelease.Version:
+		runRelease(c, r, write)
+	case errors.Is(err, fs.ErrNotExist) && *recordsMissing:
+		runRelease(c, r, write)
+		saveRecording(c, path, expected)
+	default:
+		loadRecording(c, path, expected)
+	}
+
+	c.StartAllWith(e2e.Build)
+}
+
+func runRelease(c *e2e.Cluster, r e2e.Release, write func()) {
+	c.StartAllWith(r.Program)
+	write()
+	c.StopAll()
+}
+
+func must(t *testing.T, what string, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+}
+
+func saveRecording(c *e2e.Cluster, path string, expected any) {
+	t := c.T
+	dir := t.TempDir()
+	facts := recordedFacts{Expected: expected}
+	for _, p := range c.Nodes {
+		facts.Addresses = append(facts.Addresses, p.Gossip)
+		must(t, "copy the data of "+p.Name, os.CopyFS(filepath.Join(dir, p.Name), os.DirFS(p.Data)))
+	}
+
+	text, err := json.Marshal(facts)
+	must(t, "encode the facts", errors.Join(err, os.WriteFile(filepath.Join(dir, "facts.json"), text, 0o644)))
+
+	var content bytes.Buffer
+	w := zip.NewWriter(&content)
+	must(t, "compress the data", errors.Join(w.AddFS(os.DirFS(dir)), w.Close()))
+	must(t, "save "+path, errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content.Bytes(), 0o644)))
+}
+
+func loadRecording(c *e2e.Cluster, path string, expected any) {
+	t := c.T
+	recording, err := zip.OpenReader(path)
+	must(t, "open the recording (the flag -record creates it)", err)
+	defer recording.Close()
+
+	facts := recordedFacts{Expected: expected}
+	text, err := fs.ReadFile(recording, "facts.json")
+	must(t, "read the facts of "+path, errors.Join(err, json.Unmarshal(text, &facts)))
+
+	var oldAndNew []string
+	for i, p := range c.Nodes {
+		oldAndNew = append(oldAndNew, facts.Addresses[i], p.Gossip)
+	}
+	for _, p := range c.Nodes {
+		data, err := fs.Sub(recording, p.Name)
+		must(t, "unpack the data of "+p.Name, errors.Join(err, os.CopyFS(p.Data, data)))
+		replaceAddresses(p, strings.NewReplacer(oldAndNew...))
+	}
+}
+
+// replaceAddresses updates the saved peers, because the recorded ports may belong to another test.
+func replaceAddresses(p *e2e.Node, replacer *strings.Replacer) {
+	for _, name := range []string{"peers", "members"} {
+		path := filepath.Join(p.Data, name)
+		text, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		must(p.T, "update "+path, errors.Join(err, os.WriteFile(path, []byte(replacer.Replace(string(text))), 0o600)))
+	}
+}
