@@ -9,7 +9,7 @@ export type Section = {location: string; title: string; text: string; path: stri
 /** The first pattern that matches a section's location multiplies its score. The guides have a weight of 1. */
 const weights: [RegExp, number][] = [
   [/^index\.html/, 0.1],
-  [/^(files\/|CHANGELOG|reference\/upgrading-older)/, 0.3],
+  [/^(files\/|CHANGELOG)/, 0.3],
   [/^(reference\/|operate\/upgrading\.html#|start\/.*-tutorial|examples\/)/, 0.6],
 ];
 

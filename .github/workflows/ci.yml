@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the compatibility tests build earlier releases
+          fetch-depth: 0 # the compatibility tests build the last release
           persist-credentials: false
       - name: Let root use the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -5,7 +5,7 @@ import "slices"
 // A node can start and shut down again while a client is disconnected. It cannot confirm that
 // client's subscriptions, so its last batch lists the ones that it has kept since its first
 // publication, and its replicas confirm those. Both lists are optional fields at the end of their
-// messages, which releases before 0.7 ignore.
+// messages.
 
 // listAlwaysKept returns the value of publicationLog.alwaysKeptKeys for this worker's log, or nil
 // if the node keeps more subscriptions than one message should list.

@@ -148,8 +148,8 @@
 // between the two clocks, with an error of at most half the round trip (peerclock.go). A resuming
 // reader holds its pages, and delivers the earliest event once no awaited source can have an
 // earlier one (merge.go). The merge only chooses which cursor advances next, so invariants 1 to 5
-// depend on no time. Replicas and releases up to 0.10 know a record's age only in milliseconds, and
-// without its transit.
+// depend on no time. Replicas know a record's age only in milliseconds, and without
+// its transit.
 //
 // Checks: "a replay has the order of publication", TestMergeIgnoresWallClocks,
 // TestHeldPageIsOutdated.
@@ -181,7 +181,7 @@
 //     ones.
 //   - A reader that stays connected gets delayed events in each publisher's order only.
 //   - A replay may swap events that are a further 1 ms and one transit apart if a source has
-//     stopped (invariant 7). A node of 0.10 or earlier does not merge its replays at all.
+//     stopped (invariant 7).
 //   - Without x_barrier, the first events may have been published just before the subscription.
 //   - A client that reconnects without any kept subscription has no position. A later subscription
 //     can get an event from before the reconnect, if that event is retried or its node was stalled.

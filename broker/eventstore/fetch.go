@@ -173,7 +173,7 @@ func (s *Store) sendFetchRequest(f *sourceFeed, to *sourceNode, cursors []*sourc
 	for _, c := range cursors {
 		r := c.reader
 		e.writeUint(c.fetchesAfter())
-		e.writeUint(0) // unused, but release 0.12 reads it
+		e.writeUint(0) // unused, but part of the format
 
 		e.writeCount(len(r.subscriptions))
 		ids := make([]uint64, len(r.subscriptions))

@@ -294,7 +294,7 @@ func (l *sequenceList) removeAll(t *sequenceTable) {
 }
 
 // eachLatest calls f with the n most recently used sequences, the latest first. Their times differ
-// by at least a millisecond, because releases before 0.10 derive the order from them.
+// by at least a millisecond, so that they show the order.
 func (l *sequenceList) eachLatest(n int, t *sequenceTable, f func(x *onceSequenceState, lastUsedAt int64)) {
 	at := l.lastUsedAt
 	period := len(l.earlierPeriods) - 1

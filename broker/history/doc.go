@@ -10,7 +10,7 @@
 // events (query.go) and encodes the result (result.go).
 //
 // The publisher's node dates each event once (route.HistoryClock), and replicas and reads sort by
-// that date. An event has no date if it comes from a node of 0.10 or earlier, if no worker has
+// that date. An event has no date if an early release has stored it, if no worker has
 // published it, as with meta events, or if its date is far ahead of the replica's clock. Such an
 // event stays where it has arrived.
 //

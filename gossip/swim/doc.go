@@ -64,8 +64,8 @@
 //     are up to 3.5 s apart, so that setting must exceed an outage of the seeds by 6 s.
 //   - No other name has been in use in both clusters for a minute. They merge like the sides of a
 //     partition. A node that runs alone counts as a cluster.
-//   - A node of either cluster runs 0.8 or older, or has a link address so long that its metadata
-//     nearly fills the limit of 512 bytes.
+//   - A node of either cluster has a link address so long that its metadata nearly fills
+//     the limit of 512 bytes.
 //   - Release 0.8 or older has saved the address in the data directory of a starting node.
 //
 // Conversely, the sides of a partition look like two clusters if all nodes of one side have

@@ -185,7 +185,7 @@ type sharedTombstone struct {
 	Name      string         `json:"name"`
 	Addr      netip.AddrPort `json:"addr"`
 	AgeMillis int64          `json:"age_ms"`
-	// An entry with a departure has no Name, so releases before 0.10 skip it.
+	// An entry with a departure has no Name.
 	Departure departure `json:"left,omitzero"`
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestReleasedFrames parses a recorded exchange between two nodes of version 0.1: a handshake,
+// TestReleasedFrames parses a recorded exchange between two nodes of release 0.12: a handshake,
 // tables, an event, a call and a shutdown. Each line has the sender and one link frame.
 func TestReleasedFrames(t *testing.T) {
 	b, err := os.ReadFile("testdata/released/frames.txt")

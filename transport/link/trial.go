@@ -168,7 +168,7 @@ func (m *Machine) trialDeadline() int64 {
 
 	timeout := m.rttEstimator.silenceTimeout()
 	// Only the dialer can limit the segments in both directions. After a failure, the acceptor must
-	// dial before a peer that cannot do so, such as release 0.8, dials again.
+	// dial before a peer that cannot do so dials again.
 	if m.dial.stalledConns > 0 && !m.conns.current.isOutgoing {
 		timeout -= timeout / 4
 	}

@@ -8,8 +8,7 @@ import (
 )
 
 const (
-	// MaxRechecksPerRealm and maxRecheckBytes limit the stored rechecks. They are half of the
-	// limits of revocations, because nodes before 0.7 count rechecks as revocations.
+	// MaxRechecksPerRealm and maxRecheckBytes limit the stored rechecks.
 	MaxRechecksPerRealm = MaxPerRealm / 2
 	maxRecheckBytes     = MaxBytes / 2
 	// RecheckRetention is how long the entries of the kinds Recheck and RecheckNode are stored.

@@ -18,6 +18,9 @@ const dialTimeout = 2 * time.Second
 const msgForeign = "the node at its address has the same name and key, but belongs to another cluster. " +
 	"Give each cluster its own key"
 
+// MsgOldRelease is the Problem of a peer whose release is too old.
+const MsgOldRelease = "it runs release 0.10 or earlier. Upgrade through 0.12, or stop all nodes before you upgrade"
+
 // peerAddresses holds the addresses at which a peer is dialled.
 type peerAddresses struct {
 	advertisedAddr      string // the link address that the peer advertises, or "" if it cannot be dialled
@@ -84,6 +87,9 @@ func (p *Peer) Problem() string { return p.addresses.linkProblem }
 // logLinkProblem records why no link can be set up. It logs each reason once, until it changes or a
 // link has been up.
 func (p *Peer) logLinkProblem(reason string) {
+	if p.isTooOld {
+		reason = MsgOldRelease // no other remedy would help
+	}
 	if p.addresses.linkProblem != reason {
 		p.addresses.linkProblem = reason
 		p.mesh.stats.Refused++

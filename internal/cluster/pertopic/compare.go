@@ -44,8 +44,7 @@ const (
 	maxInventoryBytes = 1 << 20
 	eventHashBytes    = 8
 	// wouldEvictAll is the inventory.evictedUpTo of a node that is not a home node of the topic,
-	// and has no memory to spare for it. Releases 0.6 and 0.7 take it for the eviction of all
-	// events, so they do not resend them either.
+	// and has no memory to spare for it.
 	wouldEvictAll = maxTimestamp
 )
 

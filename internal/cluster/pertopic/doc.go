@@ -64,7 +64,7 @@
 // an event that would fit. No bounded log can prevent that, so reads detect and report it
 // (window.go).
 //
-// Digests cover only the positions of events, as those of older releases do. If a fault keeps a
+// Digests cover only the positions of events. If a fault keeps a
 // replica from receiving one of two attempts with equal timestamps, no comparison sends it later.
 // The copies then have the same events in the same order, but can differ in that event's time and
 // publisher session.

@@ -91,8 +91,7 @@ type Stats struct {
 	SyncedRefused uint64 // the number of pushes and events without an acknowledgement that their budget has refused
 	WithheldAcks  int    // the number of changes that wait for disks
 	WithheldCause string // why this node cannot acknowledge changes, or ""
-	// NodesWithOtherDisks are the peers that run an older release, or have the option on other
-	// histories than this node.
+	// NodesWithOtherDisks are the peers that have the option on other histories than this node.
 	NodesWithOtherDisks []string
 	// CostliestPeer is the peer after whose loss the synced topics would exceed their budget, or
 	// "".

@@ -107,7 +107,7 @@ func (r *Roll) mayServe(info peer.Info) bool {
 	case info.Alive && info.State != gossip.Tombstoned:
 		return true
 	case e != nil && e.state == mayHoldEvents && (p == nil || p.Incarnation < e.incarnation):
-		// An older release has reported the node.
+		// The roll has an entry for this process of the node, but no record yet.
 		return true
 	case p == nil:
 		return false

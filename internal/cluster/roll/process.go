@@ -16,10 +16,9 @@ import (
 //
 //	for each record: name, epoch, incarnation, state, hasGeneratedName, discardCount, age in milliseconds
 //
-// processRecord.isReplaced is this bit of discardCount. Release 0.6 therefore reads and stores it,
-// and a returning process of that release supersedes it too, because the count exceeds its own.
-// In the state released, the bit is processRecord.endedBeforeRelease, which releases before 0.13
-// drop.
+// processRecord.isReplaced is this bit of discardCount. The stored format has no other place for
+// it. In the state released, the bit is processRecord.endedBeforeRelease, which releases before
+// 0.13 drop.
 const replacedBit = 1 << 61
 
 // maxProcessRecords bounds the records. Beyond it, the oldest one of a node that is not expected

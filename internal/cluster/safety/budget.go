@@ -17,8 +17,7 @@ type Budget struct {
 	Refuses bool `json:"refuses,omitempty"`
 	// EvictsRoutinely is set if the budget evicts although all nodes are present.
 	EvictsRoutinely bool `json:"evicts_routinely,omitempty"`
-	// HeadroomBytes is by how much the node may exceed the limit during the restart of a peer. It
-	// is 0 before release 0.8.
+	// HeadroomBytes is by how much the node may exceed the limit during the restart of a peer.
 	HeadroomBytes int64 `json:"headroom,omitempty"`
 	// AddedBytes is what a stop of this node would add to the same budget of each peer.
 	AddedBytes map[string]int64 `json:"added,omitempty"`

@@ -10,10 +10,9 @@
 // stranger.
 //
 //  1. An exposed node authorizes its sessions again before they get a later event from the
-//     database. Exception: releases before 0.8 neither send reports nor act on them, so both the
-//     node and the holder must be later ones.
+//     database.
 //  2. Their kept subscriptions get a gap notice, and so do clients that resume from a position
-//     which that node has issued. The same exception applies.
+//     which that node has issued.
 //  3. A holder of the lease exposes no node that it met before it began to relay, or before the
 //     node began to serve, while their link lasts.
 //

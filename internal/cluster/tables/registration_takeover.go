@@ -130,8 +130,6 @@ func (t *Tables) startTakeover(a delayedResponse, out []Effect) []Effect {
 	if x.Order != old.HybridClock {
 		t.addCallee(a.key, x.Invoke, x)
 		e := t.calleeElement(a.key, &x)
-		// The removal goes first, because a node of release 0.1 removes the session's callee
-		// regardless of its Order.
 		out = append(out, proposeElement(false, wire.Registration, old), proposeElement(true, wire.Registration, e))
 	}
 

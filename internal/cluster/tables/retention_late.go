@@ -198,9 +198,8 @@ type recentPublicationTimes struct {
 	oldestRingIndex int
 }
 
-// publicationHash is a hash of a publication's id, realm and topic. The id alone is not enough: on
-// nodes of release 0.3 a publisher can choose the id, and could make an event of another topic or
-// realm look like a retry.
+// publicationHash is a hash of a publication's id, realm and topic. Equal ids thus
+// cannot make an event of another topic or realm look like a retry.
 type publicationHash [12]byte
 
 func publicationHashOf(e *topics.RetainedEvent) publicationHash {

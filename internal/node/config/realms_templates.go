@@ -69,8 +69,7 @@ func (p *parser) checkTemplateOptions(i int) {
 // warnOfTemplateOnlyLogins warns if a realm has its own entry in the configuration, but token
 // issuers, users or authenticators list only a template that matches the realm's name. The clients
 // that they authenticate cannot log in to that realm. The node warns instead of admitting those
-// clients, because configurations written for release 0.2 rely on this behavior to keep clients
-// out.
+// clients, because a configuration may rely on this behavior to keep clients out.
 func (p *parser) warnOfTemplateOnlyLogins() {
 	c := &p.config
 	var issuers, users, authenticators []string

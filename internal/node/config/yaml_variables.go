@@ -38,8 +38,6 @@ func referencedVariable(n ast.Node) (name string, ok bool) {
 func readVariable(name string) (string, error) {
 	value := os.Getenv(name)
 	if trimInvisibleSpace(value) == "" {
-		// Do not reword this error. It is part of the output of an example in release 0.2, which
-		// TestReleaseExamples runs.
 		return "", errors.New("the environment has no variable " + redactVariable(name) + ", or it is empty")
 	}
 	// An env file that was saved on Windows leaves a CR at the end of the value.

@@ -14,8 +14,7 @@ const AppliedErrorPrefix = "the configuration was applied"
 
 // reloadForOperator performs a reload that was requested through the admin API. It returns an error
 // if the keys of a token issuer cannot be fetched, because the operator may be reloading in order
-// to withdraw a leaked key. The failure is an ordinary error and not a field of the result, so that
-// commands and nodes of release 0.3 also report it.
+// to withdraw a leaked key.
 func (r *Reloader) reloadForOperator() (admin.Reloaded, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -46,8 +46,8 @@ func sortPlaces(events []*HistoryEvent, places []int, compare func(a, b *History
 	}
 }
 
-// sortByArrival orders the events of publishers that lack dates, as in a cluster with nodes of 0.10
-// or earlier. Replicas interleave publishers differently, but receive each one's events in order.
+// sortByArrival orders the events of publishers that lack dates, such as meta events.
+// Replicas interleave publishers differently, but receive each one's events in order.
 func sortByArrival(merged, a, b []*HistoryEvent, publishers map[uint64]bool) {
 	fromA := groupByPublisher(a)
 	fromB := groupByPublisher(b)

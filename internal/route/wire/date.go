@@ -37,8 +37,8 @@ func appendFilterAndDate(dst []byte, f *Frame) []byte {
 	return appendTexts(dst, filter.EligibleAuthRole)
 }
 
-// readFilterAndDate decodes the output of appendFilterAndDate. An older node that encodes a frame
-// again keeps FlagDated, but drops the lists of an empty filter. The publication then has no date.
+// readFilterAndDate decodes the output of appendFilterAndDate. A stored frame can have FlagDated
+// without the lists of a filter. The publication then has no date.
 func (r *Reader) readFilterAndDate(f *Frame) {
 	if f.Flags&flagFilter == 0 {
 		f.Flags &^= filterFlags

@@ -66,8 +66,7 @@ func (t HistoryTruncation) HasDropped(k PublicationKey) bool {
 }
 
 // PublicationKey is equal for a publication and its retries, and differs for all other
-// publications. The publication id cannot serve this purpose with x_once, because a client can
-// choose the id while the cluster has nodes of release 0.3.
+// publications.
 type PublicationKey struct {
 	Sequence uint64 // the hash of the publisher sequence, as in OnceSequencePosition.Sequence; 0 without x_once
 	N        uint64 // the number in the publisher sequence; without x_once, the publication's random id

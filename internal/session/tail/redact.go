@@ -8,7 +8,7 @@ import (
 )
 
 // The router writes its error texts for the client that has sent the request, so they can quote its
-// arguments. The viewer's node removes those, which also covers the records of nodes that run 0.7.
+// arguments. The viewer's node removes those.
 
 type redactor struct{ payloadPath, syntaxDetails, quotation, literal *regexp.Regexp }
 

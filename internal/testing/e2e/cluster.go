@@ -71,7 +71,7 @@ func (c *Cluster) AwaitMesh() {
 		return len(views) > 0 && scrape.Converged(views, nil) == nil
 	})
 	for _, p := range running {
-		if p.Program != nil && p.URL == "" { // releases before 0.6 report readiness before they open the port
+		if p.Program != nil && p.URL == "" { // early releases report readiness before they open the port
 			Eventually(c.T, p.Name+" accepts clients", p.AcceptsClients)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // pagesAboutReleases may name any release: the upgrade notes, and the measurements.
 var pagesAboutReleases = []string{
-	"docs/CHANGELOG.md", "docs/operate/upgrading.md", "docs/reference/upgrading-older.md",
+	"docs/CHANGELOG.md", "docs/operate/upgrading.md",
 	"docs/internals/performance.md", "docs/internals/evaluation.md",
 }
 
@@ -105,8 +105,14 @@ func TestGuidesNameNoEarlierRelease(t *testing.T) {
 }
 
 func TestPagesNameNoCommit(t *testing.T) {
+	// Releases have no tags, so their commits are the only way to name their source.
+	releases := read(t, "internal/testing/e2e/release.go")
+	otherCommitsIn := func(line string) []string {
+		return slices.DeleteFunc(commitsIn(line), func(id string) bool { return strings.Contains(releases, `"`+id) })
+	}
+
 	for _, page := range files(t, isManualPage) {
-		checkProse(t, page, commitsIn, "only generated text may name a commit, so name the release instead")
+		checkProse(t, page, otherCommitsIn, "only generated text may name a commit, so name the release instead")
 	}
 }
 

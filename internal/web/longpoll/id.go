@@ -21,7 +21,7 @@ func newTransportID(tag NodeTag) string {
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-// nodeTagOf returns the tag in a transport's ID. The IDs of releases up to 0.9 have none.
+// nodeTagOf returns the tag in a transport's ID. A malformed ID has none.
 func nodeTagOf(id string) (tag NodeTag, ok bool) {
 	if len(id) != base64.RawURLEncoding.EncodedLen(nodeTagBytes+secretBytes) {
 		return tag, false

@@ -7,10 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
-	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
@@ -81,33 +79,6 @@ func (w *diskWorld) with(names ...string) *diskWorld {
 
 func (w *diskWorld) node(name string) *simtest.Node {
 	return w.live[slices.IndexFunc(w.live, func(n *simtest.Node) bool { return n.Name() == name })]
-}
-
-// startRelease04 starts a node that has neither the option nor its requests.
-func (w *diskWorld) startRelease04(name string) {
-	w.option[name] = 0
-	mesh := w.boot(name).Cluster().Mesh()
-	for _, kind := range []wire.RequestKind{
-		wire.RequestSyncedPush, wire.RequestSyncedHandover, wire.RequestSyncedOffer, wire.RequestSyncedHistories,
-	} {
-		mesh.RemoveHandler(kind)
-	}
-	w.Advance(3 * time.Second)
-}
-
-// announceWithoutZones sends n a membership event for other that has no zone, as if other ran a
-// version without zones.
-func (w *world) announceWithoutZones(n, other *simtest.Node) {
-	n.Later(0, func() {
-		n.Cluster().OnMembership(swim.Event{
-			Kind:        swim.EvMember,
-			Name:        other.Name(),
-			Incarnation: other.Incarnation(),
-			Alive:       true,
-			LinkAddr:    other.Name(),
-		})
-	})
-	w.Advance(time.Second)
 }
 
 // reload sets the option disks of a running node.

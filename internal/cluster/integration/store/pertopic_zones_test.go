@@ -18,11 +18,8 @@ import (
 // zonedWorld is a cluster whose nodes are in the zone that is the first letter of their name.
 type zonedWorld struct {
 	*world
-	withoutZone map[string]bool // the nodes that start without a zone
-	// older are the nodes that behave like release 0.4: they see no zones, and advertise no traits.
-	// They must also be in withoutZone.
-	older     map[string]bool
-	published map[string][]string // the acknowledged events of each room
+	withoutZone map[string]bool     // the nodes that start without a zone
+	published   map[string][]string // the acknowledged events of each room
 }
 
 const zonedRoomCount = 30
@@ -31,7 +28,7 @@ func zonedRoom(i int) string { return fmt.Sprint("app.room.", i%zonedRoomCount) 
 
 func newZonedWorld(t *testing.T, names ...string) *zonedWorld {
 	w := &zonedWorld{
-		newWorld(t, route.TopicLimits{Events: 1000}, 0), map[string]bool{}, map[string]bool{}, map[string][]string{},
+		newWorld(t, route.TopicLimits{Events: 1000}, 0), map[string]bool{}, map[string][]string{},
 	}
 	configure := w.Configure
 	w.Configure = func(c *simnode.Config) {
@@ -51,19 +48,15 @@ func (w *zonedWorld) start(name string) {
 	w.Refusing[name] = false
 	n := w.Start(name, 2)
 	for _, other := range w.live {
-		w.introduce(n, other, w.older[name] || w.older[other.Name()])
-		w.introduce(other, n, w.older[name] || w.older[other.Name()])
+		w.SetMember(n, other, true)
+		w.SetMember(other, n, true)
 	}
 	w.live = append(w.live, n)
 	w.Advance(time.Second)
 }
 
-// introduce reports another node to n, optionally with only the tags of an older release.
-func (w *zonedWorld) introduce(n, other *simtest.Node, asOlder bool) {
-	if !asOlder {
-		w.SetMember(n, other, true)
-		return
-	}
+// hideZone reports another node to n without its zone.
+func (w *zonedWorld) hideZone(n, other *simtest.Node) {
 	n.Later(0, func() {
 		n.Cluster().OnMembership(swim.Event{
 			Kind:        swim.EvMember,
@@ -224,8 +217,7 @@ func TestPublishedWaitsForAnotherZone(t *testing.T) {
 		}},
 		"after another node has left": {[]string{"a1", "a2", "b1", "b2"}, func(w *zonedWorld) { w.stop(w.node("b2")) }},
 		"after another node crashed":  {[]string{"a1", "a2", "b1", "b2"}, func(w *zonedWorld) { w.kill(w.node("b2")) }},
-		"beside an older node": {[]string{"a1", "a2", "a3"}, func(w *zonedWorld) {
-			w.older["b1"] = true
+		"beside a node without a zone": {[]string{"a1", "a2", "a3"}, func(w *zonedWorld) {
 			w.withoutZone["b1"] = true
 			w.start("b1")
 		}},
@@ -313,36 +305,32 @@ func TestAcknowledgedEventsSurviveTheLossOfAZone(t *testing.T) {
 }
 
 func TestZonesAreIntroducedByRollingRestarts(t *testing.T) {
-	for _, withUpgrade := range []bool{false, true} { // whether the zone is set in the restart that upgrades the node
-		names := []string{"a1", "a2", "a3", "b1"}
-		w := newZonedWorld(t)
-		for _, name := range names {
-			w.older[name] = withUpgrade
-			w.withoutZone[name] = true
-			w.start(name)
-		}
+	names := []string{"a1", "a2", "a3", "b1"}
+	w := newZonedWorld(t)
+	for _, name := range names {
+		w.withoutZone[name] = true
+		w.start(name)
+	}
+	w.publishToAllRooms()
+	for _, name := range names {
+		w.stop(w.node(name))
 		w.publishToAllRooms()
-		for _, name := range names {
-			w.stop(w.node(name))
-			w.publishToAllRooms()
-			w.older[name] = false
-			w.withoutZone[name] = false
-			w.start(name)
-			w.expectTwoWholeCopies(w.live[0])
-		}
-		w.killZone('a')
-		if damaged, _ := w.damagedRooms(w.live[0]); len(damaged) > 0 {
-			t.Errorf("events are missing in %v", damaged)
-		}
+		w.withoutZone[name] = false
+		w.start(name)
+		w.expectTwoWholeCopies(w.live[0])
+	}
+	w.killZone('a')
+	if damaged, _ := w.damagedRooms(w.live[0]); len(damaged) > 0 {
+		t.Errorf("events are missing in %v", damaged)
 	}
 }
 
-// While b1 alone takes a peer for an older node, it and a node of zone a each consider the other a
+// While b1 alone lacks a peer's zone, it and a node of zone a each consider the other a
 // replica of some rooms. Without the delay in forwardPush, they would exchange those rooms forever
 // within one instant.
 func TestNodesThatDisagreeAboutZonesLoseNothing(t *testing.T) {
 	w := newZonedWorld(t, "a1", "a2", "a3", "b1")
-	w.introduce(w.node("b1"), w.node("a3"), true)
+	w.hideZone(w.node("b1"), w.node("a3"))
 	for _, n := range w.live {
 		w.publishToAllRooms()
 		w.Advance(300 * time.Millisecond)
@@ -350,7 +338,7 @@ func TestNodesThatDisagreeAboutZonesLoseNothing(t *testing.T) {
 			t.Fatalf("%s misses events in %v", n.Name(), damaged)
 		}
 	}
-	w.introduce(w.node("b1"), w.node("a3"), false)
+	w.SetMember(w.node("b1"), w.node("a3"), true)
 	w.Advance(time.Second)
 	w.expectTwoWholeCopies(w.node("b1"))
 	if got := stats(w.node("b1")).Topics; got != zonedRoomCount {

@@ -19,8 +19,7 @@ const (
 	lifetime = time.Hour
 )
 
-// revocationWorld is a cluster whose realms shop and tenant.* accept tokens. A node named old
-// speaks the link protocol of 0.2.
+// revocationWorld is a cluster whose realms shop and tenant.* accept tokens.
 type revocationWorld struct {
 	*simtest.World
 	clients map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant

@@ -149,8 +149,12 @@ func storeAndBackupOpen(t *testing.T, r e2e.Release) {
 	backup := testutil.TempFile(t, "backup.db", string(a.Backup))
 	expectStoredBan(t, backup, "old")
 	restartIn(c, e2e.Build, t.TempDir())
-	if out := p.Operate(e2e.Build, "restore", backup); out != fmt.Sprintf("Merged %d records.", 3*e2e.ArchiveRooms+2+1) {
-		t.Errorf("restore prints %q", out)
+	const events = 3*e2e.ArchiveRooms + 2
+	out := p.Operate(e2e.Build, "restore", backup)
+	lacksOnlyExpiredBan := strings.HasPrefix(out,
+		fmt.Sprintf("Merged %d records.\nDropped 1 that have expired.", events))
+	if out != fmt.Sprintf("Merged %d records.", events+1) && !lacksOnlyExpiredBan {
+		t.Errorf("restore prints %q, want %d events and a revocation", out, events)
 	}
 	a.expect(p, "with the backup of the release")
 }

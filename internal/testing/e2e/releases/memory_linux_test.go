@@ -76,7 +76,8 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 	} {
 		t.Run(key, func(t *testing.T) {
 			t.Parallel()
-			c, a := upgradeSmallArchive(t, "full-"+strings.TrimPrefix(key, "limits."), 1, eventsBeyondSmallBudgets, config)
+			c, a := upgradeSmallArchive(t, "full-"+strings.TrimPrefix(key, "limits."), 1, eventsBeyondSmallBudgets,
+				config)
 			p := c.Nodes[0]
 			expectWhole := func(when string) {
 				a.fillWithLargeEvents(p, 1)

@@ -76,7 +76,8 @@ func saveRecording(c *e2e.Cluster, path string, expected any) {
 	var content bytes.Buffer
 	w := zip.NewWriter(&content)
 	must(t, "compress the data", errors.Join(w.AddFS(os.DirFS(dir)), w.Close()))
-	must(t, "save "+path, errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content.Bytes(), 0o644)))
+	must(t, "save "+path,
+		errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content.Bytes(), 0o644)))
 }
 
 func loadRecording(c *e2e.Cluster, path string, expected any) {

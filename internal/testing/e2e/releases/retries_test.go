@@ -97,7 +97,8 @@ func TestReleaseReceiptsStayValid(t *testing.T) {
 
 // newDurableNode returns a single node with retriesConfig that has not been started yet.
 func newDurableNode(t *testing.T) *e2e.Cluster {
-	return e2e.NewCluster(t, 1, "--realm", e2e.DurableRealm, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
+	return e2e.NewCluster(t, 1, "--realm", e2e.DurableRealm,
+		"--config", testutil.TempFile(t, "node.yaml", retriesConfig))
 }
 
 // TestReleaseAcceptsReceipts moves a publisher between this version and the last release.
