@@ -211,7 +211,7 @@ func TestReleaseOpensNewerStoreAndBackup(t *testing.T) {
 }
 
 // twoDisksConfig makes the rooms wait for two disks, which releases since 0.5 support.
-var twoDisksConfig = strings.Replace(e2e.ArchiveConfig, "per_topic=1000", "per_topic=1000,max_age=3650d,disks=2", 1)
+var twoDisksConfig = strings.Replace(e2e.ArchiveConfig, "per_topic=1000", "per_topic=1000,max_age=365d,disks=2", 1)
 
 // TestReleaseStoresOfAClusterOpen stops a cluster of each release, and starts this version on its
 // stores.

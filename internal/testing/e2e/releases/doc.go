@@ -8,5 +8,7 @@
 //	KLEEBLATT_PROCESSES=1 go test ./internal/testing/e2e/releases -record
 //
 // That writes only the missing files. Each is a zip archive with the data directory of every node,
-// and with facts.json, which says what the test expects of them.
+// and with facts.json, which says what the test expects of them. Histories with the option disks
+// expire after a year. Their tests then build the releases, until the same command renews the
+// files.
 package releases

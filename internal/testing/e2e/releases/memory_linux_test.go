@@ -72,7 +72,7 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 	for key, config := range map[string]string{
 		"limits.history_bytes": e2e.ArchiveConfig,
 		"limits.synced_history_bytes": strings.Replace(e2e.ArchiveConfig,
-			"per_topic=1000", "per_topic=1000,max_age=3650d,disks=1", 1),
+			"per_topic=1000", "per_topic=1000,max_age=365d,disks=1", 1),
 	} {
 		t.Run(key, func(t *testing.T) {
 			t.Parallel()

@@ -11,8 +11,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kleeblatt/internal/testing/e2e"
 )
@@ -28,24 +30,38 @@ type recordedFacts struct {
 // upgradeFrom starts this version on the data directories that a release has left behind. The
 // function write creates the data in a running cluster of that release, and describes it in
 // expected, which is a pointer. For an earlier release than the last, both come from the recording
-// with the given name, so nothing in the data may expire.
+// with the given name, so nothing in the data may expire unless hasExpired accounts for it.
 func upgradeFrom(c *e2e.Cluster, r e2e.Release, name string, expected any, write func()) {
-	t := c.T
-	t.Helper()
+	c.T.Helper()
 	path := filepath.Join("testdata", r.Version, name+".zip")
 	_, err := os.Stat(path)
 
 	switch {
 	case r.Version == e2e.LastRelease.Version:
 		runRelease(c, r, write)
-	case errors.Is(err, fs.ErrNotExist) && *recordsMissing:
+	case (errors.Is(err, fs.ErrNotExist) && *recordsMissing) || hasExpired(path):
 		runRelease(c, r, write)
-		saveRecording(c, path, expected)
+		if *recordsMissing {
+			saveRecording(c, path, expected)
+		}
 	default:
 		loadRecording(c, path, expected)
 	}
 
 	c.StartAllWith(e2e.Build)
+}
+
+// hasExpired reports whether a recording of histories with the option disks is too old. They need
+// max_age, which is at most 365 days.
+func hasExpired(path string) bool {
+	recording, err := zip.OpenReader(path)
+	if err != nil {
+		return false
+	}
+	defer recording.Close()
+
+	hasMaxAge := slices.Contains([]string{"disks.zip", "full-synced_history_bytes.zip"}, filepath.Base(path))
+	return hasMaxAge && time.Since(recording.File[0].Modified) > 360*24*time.Hour
 }
 
 func runRelease(c *e2e.Cluster, r e2e.Release, write func()) {
