@@ -198,8 +198,6 @@ func (ns *nodeSet) place(t *Topic) (replicas [replicaCount]*replica, r role, s d
 	case slices.Contains(replicas[:], ns.local) || slices.Contains(home[:], ns.local):
 		r = roleReplica
 	case s == lacksStandIn,
-		// The last node of a zone keeps that zone's only copy when it leaves.
-		s == lacksSecondDisk && ns.isInOtherZone(replicas[0]),
 		// A read follows events only if they move to a home node (read.go).
 		!slices.Contains(replicas[:], home[0]) && !slices.Contains(replicas[:], home[1]):
 		r = roleBackup

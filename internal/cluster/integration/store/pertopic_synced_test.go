@@ -451,24 +451,3 @@ func TestNodesWithoutTheOptionNeverCount(t *testing.T) {
 	}
 	expect(t, stats(a).NodesWithOtherDisks, "c")
 }
-
-// When the last node of a zone leaves, both replicas of each topic are in the other zone.
-func TestOnlyCopyOfAZoneIsNotDropped(t *testing.T) {
-	w := newDiskWorld(t).with("a1", "a2", "b1")
-	var all []publication
-	for i := range 30 {
-		all = append(all, w.join(w.live[i%3], 1, tenant).begin(fmt.Sprint("app.room.", i), fmt.Sprint(i), nil))
-	}
-	w.Advance(time.Second)
-	for _, p := range all {
-		w.expectPublished(p, 0)
-	}
-
-	w.stop(w.node("b1"))
-
-	for _, p := range all {
-		if !slices.Contains(w.disksWith(p.text), "b1") {
-			t.Fatalf("%q is only on %q", p.text, w.disksWith(p.text))
-		}
-	}
-}
