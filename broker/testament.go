@@ -48,14 +48,6 @@ func (s *sessionTestaments) count() int {
 	return len(s.elementsByScope[wire.Detached]) + len(s.elementsByScope[wire.Destroyed])
 }
 
-// count returns the number of a session's testaments.
-func (t *testaments) count(slot uint32) int {
-	if list := t.bySlot[slot]; list != nil {
-		return list.count()
-	}
-	return 0
-}
-
 // lastSortKey returns the sort key of the testament that a session has just added.
 func (t *testaments) lastSortKey(slot uint32) uint64 { return t.bySlot[slot].totalAdded - 1 }
 

@@ -86,10 +86,15 @@ func readBatchedOutput(t *testing.T, c *conn) (messages [][]byte) {
 
 	previousBytes := maxBatchBytes
 	for r := bytes.NewReader(output); r.Len() > 0; {
-		frame, err := ws.ReadFrame(r)
+		header, err := ws.ReadHeader(r)
 		if err != nil {
-			t.Fatalf("read a frame: %v", err)
+			t.Fatalf("read a frame's header: %v", err)
 		}
+		frame := ws.Frame{Header: header, Payload: make([]byte, header.Length)}
+		if _, err := io.ReadFull(r, frame.Payload); err != nil {
+			t.Fatalf("read a frame's payload: %v", err)
+		}
+
 		if frame.Header.OpCode == ws.OpPing {
 			messages = append(messages, nil)
 			previousBytes = maxBatchBytes

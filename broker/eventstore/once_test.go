@@ -6,28 +6,6 @@ import (
 	"kleeblatt/internal/route/wire"
 )
 
-func idOf(n *testNode, number uint64) uint64 {
-	var f wire.Frame
-	n.store.NewOnceSequence("ann", []byte("stream")).AssignPublicationID(n.now, &f, number)
-	return f.ID
-}
-
-// greet links a to b, which a knows in this slot.
-func greet(a, b *testNode, slot uint8) {
-	a.roster.LinkUp(a.now, slot, b.roster.localNodeRecord().ID, false)
-	b.roster.LinkUp(b.now, slot, a.roster.localNodeRecord().ID, false)
-	for range 3 {
-		for _, direction := range [][2]*testNode{{a, b}, {b, a}} {
-			for _, m := range direction[0].roster.Messages() {
-				if m.Slot == slot {
-					_ = direction[1].roster.Receive(direction[1].now, slot, m.Bytes, 0)
-				}
-			}
-			direction[1].run(0)
-		}
-	}
-}
-
 func TestSipHashMatchesTheReference(t *testing.T) {
 	if got := sipHash([2]uint64{0x0706050403020100, 0x0f0e0d0c0b0a0908}, 0x0706050403020100); got !=
 		0x93f5f5799a932462 {

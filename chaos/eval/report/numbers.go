@@ -107,12 +107,6 @@ func (v Value) String() string {
 	return s
 }
 
-// brief formats only the median, with its unit.
-func brief(v Value) string {
-	v = scaled(v)
-	return amount(v.Median, v.Unit) + unit(v)
-}
-
 // plural returns a number with its noun.
 func plural(n int, what string) string {
 	if n == 1 {
