@@ -1,10 +1,6 @@
 package eventstore
 
-import (
-	"testing"
-
-	"kleeblatt/internal/route/wire"
-)
+import "testing"
 
 func TestSipHashMatchesTheReference(t *testing.T) {
 	if got := sipHash([2]uint64{0x0706050403020100, 0x0f0e0d0c0b0a0908}, 0x0706050403020100); got !=
