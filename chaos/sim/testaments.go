@@ -112,7 +112,10 @@ func (l *ledger) checkTestaments() {
 		p := x.publication.session
 		to := x.subscription.session
 		until := x.deliveredAt + l.tolerances.messageDelivery
-		staysOpen := isActiveAt(p.endedAt, until) && until <= l.clock() && !p.stalledWithin(x.deliveredAt, until)
+
+		// A client ends its session with GOODBYE, however long a frozen node takes to reply.
+		staysOpen := !p.hadBegunToEnd(x.deliveredAt) && isActiveAt(p.endedAt, until) && until <= l.clock() &&
+			!p.stalledWithin(x.deliveredAt, until)
 		isLocalCopy := to.node != p.node && l.hasDeclaredNodeGone(to.node, p, to.dialedAt, x.deliveredAt)
 		isPublication := l.orphanedByAnyPeer != nil && l.orphanedByAnyPeer(p, x.deliveredAt)
 		if staysOpen && !isLocalCopy && !isPublication {

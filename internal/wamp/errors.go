@@ -265,8 +265,8 @@ const (
 	// an acknowledged publication, or a node refused the retry of a `once` publication. The HTTP
 	// bridge returns it if a publication has waited 5 s for disks.
 	//
-	// Remedy: Set `idempotent` on calls that may run twice, and `once` on publications. The client
-	// then retries them.
+	// Remedy: Set `idempotent` on calls that may run twice, so that the client retries them. It
+	// retries publications unless `once` is turned off.
 	ErrMayHaveRun = "kleeblatt.error.may_have_run"
 
 	// ErrOutboxFull means that an outbox has refused a record, because it has reached its size
