@@ -26,7 +26,7 @@ from meter import FAULTS, Meter
 
 import kleeblatt
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "docs/examples/fleet"
+EXAMPLE = Path(__file__).resolve().parents[3] / "docs/examples/fleet"
 NODES = 3
 PORTS_PER_NODE = 3
 # The example's own device.py, which runs as a process beside the simulated devices.

@@ -171,12 +171,20 @@ func TestReleaseSharesALargeRoom(t *testing.T) {
 	publish := func(option, text string) {
 		exchange(publisher, `[16,%d,{"acknowledge":true,%s},"com.short",[%q]]`, option, text)
 	}
+
+	// A round trip per writer could outlast the connections' deadline on a busy machine.
 	for i := range writers {
-		publish(fmt.Sprintf(`"x_once":["writer%d",1]`, i), "message")
-		for len(page.shown) <= i {
-			page.receive()
-		}
+		publisher.LastID++
+		publisher.Send(fmt.Appendf(nil, `[16,%d,{"acknowledge":true,"x_once":["writer%d",1]},"com.short",["message"]]`,
+			publisher.LastID, i))
 	}
+	for range writers {
+		awaitResponse(publisher, "PUBLISH")
+	}
+	for len(page.shown) < writers {
+		page.receive()
+	}
+
 	page.Conn.Close()
 	page.resumeOn(c.Nodes[0]) // for a position with all writers
 	page.Conn.Close()

@@ -27,17 +27,23 @@ history:
 
 // exchange sends a request in JSON, whose first argument is its id, and returns the decoded
 // response.
-func exchange(p *e2e.RawPeer, format string, args ...any) (response []any) {
+func exchange(p *e2e.RawPeer, format string, args ...any) []any {
 	p.T.Helper()
 	p.LastID++
 	p.Send(fmt.Appendf(nil, format, append([]any{p.LastID}, args...)...))
+	return awaitResponse(p, format)
+}
+
+// awaitResponse returns the next message that is not an event.
+func awaitResponse(p *e2e.RawPeer, request string) (response []any) {
+	p.T.Helper()
 	for len(response) == 0 || response[0] == float64(wamp.Event) {
 		_, size, err := p.Header()
 		if err == nil {
 			err = json.NewDecoder(io.LimitReader(p.In, int64(size))).Decode(&response)
 		}
 		if err != nil || response[0] == float64(wamp.Error) {
-			p.T.Fatalf("the request %s got the response %v (error %v), want success", format, response, err)
+			p.T.Fatalf("the request %s got the response %v (error %v), want success", request, response, err)
 		}
 	}
 	return response
