@@ -56,7 +56,7 @@ export class DeliveredEvents {
     if (last?.id === publication) return mayRepeat && !!last.isFollowed;
     if (!last || !(version > unknownVersion && last.version > unknownVersion)) return isNew || mayRepeat;
     // The last value has lost a race, or was a premature testament.
-    if (version >= last.version) return isNew || last.id !== id;
+    if (version >= last.version) return last.id !== id || (isNew && !!last.isFollowed);
 
     // An older value can be the stored one, unless it was skipped for the last one. Within a session, the router
     // knows the last value, and sends a correction if that has lost.

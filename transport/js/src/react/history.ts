@@ -22,7 +22,7 @@ type HistoryFeed = Feed<HistoryView<any>, Props>;
 class Reading {
   subscription!: Subscription;
   /** The list may lack events that another reading would find. */
-  isStale = false;
+  isOutdated = false;
   readonly becameStale = deferred();
   /** Resolves at a gap that only some clients have, or that leaves the first list incomplete. */
   readonly becameUrgent = deferred();
@@ -66,7 +66,7 @@ class Reading {
       return;
     }
 
-    this.isStale = true;
+    this.isOutdated = true;
     this.becameStale.resolve();
     if (this.#feed.view.status === "loading" || !this.#disruptions.addGap(performance.now(), reason)) {
       this.becameUrgent.resolve();
@@ -81,7 +81,7 @@ class Reading {
       events: [...this.#events],
       more,
       complete: this.#complete,
-      status: this.isStale ? "stale" : "live",
+      status: this.isOutdated ? "stale" : "live",
     });
   }
 }
@@ -107,7 +107,7 @@ export const history: Source<HistoryView<any>, Props> = {
       await reading.start(session, onsubscribed);
       previous?.subscription.unsubscribe();
       previous = reading;
-      failures = reading.isStale ? failures + 1 : 0;
+      failures = reading.isOutdated ? failures + 1 : 0;
 
       // A gap reaches many clients at once, so a random delay spreads their reads.
       const share = Math.random();

@@ -83,7 +83,7 @@ class DeliveredEvents:
         if last is None or min(version, last.version) <= UNKNOWN_VERSION:
             return is_new or may_repeat
         if version >= last.version:  # the last value has lost a race, or was a premature testament
-            return is_new or last.id != _original_id(event)
+            return last.id != _original_id(event) or (is_new and last.is_followed)
 
         # An older value can be the stored one, unless it was skipped for the last one. Within a session, the router
         # knows the last value, and sends a correction if that has lost.
