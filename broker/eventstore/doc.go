@@ -185,7 +185,8 @@
 //   - Without x_barrier, the first events may have been published just before the subscription.
 //   - A client that reconnects without any kept subscription has no position. A later subscription
 //     can get an event from before the reconnect, if that event is retried or its node was stalled.
-//     That includes a client whose last position was sent while it had only early subscriptions.
+//     That includes a client whose last position was sent while it had only early subscriptions,
+//     unless it has had that event.
 //   - A subscription that is not kept drops retries only within its session, also if it becomes
 //     kept later. It skips a late retained event after a newer retained one, and with x_newest any
 //     late event after a newer one.

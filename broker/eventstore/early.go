@@ -13,7 +13,8 @@ import (
 //
 // Positions omit an early subscription, because its start is not known yet. If the connection
 // breaks, the client lists the subscription in its resume call all the same. The next node then
-// starts it anew, skips the events that the client has seen, and reports no_start.
+// starts it anew, skips the events that the client has seen, and reports no_start. The publisher
+// sequences stay in the position even if it lists no subscription, because a retry may follow.
 
 // AddEarlySubscription delivers the events of a subscription that arrive before AddSubscription.
 func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
@@ -53,6 +54,13 @@ func (r *SessionReader) IsEarly(id uint64) bool {
 	}
 	i, ok := r.subscriptionIndexByID[id]
 	return ok && r.subscriptions[i].isEarly
+}
+
+// hasSequencesOfEarlyEvents reports whether the reader has publisher sequences, and subscriptions
+// that positions omit: early ones, or those that its resume is starting anew.
+func (r *SessionReader) hasSequencesOfEarlyEvents() bool {
+	isStartingAnew := r.resume != nil && len(r.resume.idsMissingFromPosition) > 0
+	return (r.earlySubscriptionCount > 0 || isStartingAnew) && len(r.onceSequences.handles) > 0
 }
 
 // endEarlyPeriod makes an early subscription a regular one.

@@ -18,6 +18,9 @@ import (
 //	the last values of contested retained topics, in the format of those events (position_values.go)
 //	the remaining publisher sequences, in the same format (position_packed.go)
 //
+// A position without subscriptions has no incarnations, and has the rest only after early events
+// (early.go). Release 0.12 refuses such a rest, and the client then resumes without a position.
+//
 // Clients store positions across upgrades of the router, so a later format needs a new version.
 const positionFormatVersion = 1
 
@@ -82,6 +85,8 @@ func (r *SessionReader) encodePosition() []byte {
 	}
 	if startedCount > 0 {
 		r.appendCursors(e)
+	}
+	if startedCount > 0 || r.hasSequencesOfEarlyEvents() {
 		r.appendOnceSequences(e)
 	}
 
@@ -201,6 +206,8 @@ func parsePosition(now int64, body []byte) (*Position, error) {
 
 	if len(p.subscriptionIDs) > 0 {
 		p.readCursors(&d, now)
+	}
+	if len(p.subscriptionIDs) > 0 || len(d.unread) > 0 {
 		p.readSequences(&d, now)
 		p.attachSkippedRanges()
 	}

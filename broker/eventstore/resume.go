@@ -132,6 +132,10 @@ func (s *Store) Resume(now int64, call *Resume) (r *SessionReader, fresh []Resum
 	r.restoreSeenEvents(p, call.SeenEvents)
 	if len(r.subscriptions) > 0 {
 		r.restoreFromPosition(p)
+	} else if len(r.resume.idsMissingFromPosition) > 0 {
+		// The position omits early subscriptions, but its sequences include their events.
+		r.restoreFloors(p)
+		r.onceSequences.restore(p, s)
 	}
 
 	if len(r.pendingGapNotices) > 0 || positionOutdated {

@@ -112,6 +112,35 @@ func TestEarlyEventIsNotRepeatedAfterAResume(t *testing.T) {
 	sub.has("1 2", "no_start job")
 }
 
+// The position covers the event, so the client does not report it as seen.
+func TestRetryIsNotRepeatedIfAllSubscriptionsWereEarly(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub := w.subscriber("a")
+	list := sub.subscribe("list", true)
+	pub := &oncePublisher{w: w}
+	pub.connect("b")
+	w.Hold("c", "a")
+	sub.subscribeEarly("job")
+	pub.emit("job", 1, 0)
+	sub.has("1")
+
+	sub.ask(wamp.Unsubscribe, list)
+	sub.topics = []string{"job"}
+	w.Advance(300 * time.Millisecond)
+	if len(sub.seen) != 0 {
+		t.Fatal("the client has no position from after the event")
+	}
+
+	sub.close()
+	w.Release("c", "a")
+	sub.connect("c")
+	pub.connect("c")
+	pub.publish("job", 1, 2) // a retry, and a new event
+
+	sub.has("1 2", "no_start job")
+}
+
 // The subscription has the id of an ended one, which the client's last position lists.
 func TestEarlySubscriptionDoesNotResumeAnEndedOne(t *testing.T) {
 	t.Parallel()
