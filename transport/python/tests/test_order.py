@@ -5,6 +5,8 @@ import contextvars
 import random
 
 import kleeblatt
+from kleeblatt._listener import Listener
+from kleeblatt._tasks import Tasks
 
 EVENTS = 300
 
@@ -38,6 +40,33 @@ async def test_handlers_and_loops_get_events_in_order_of_arrival(url, uri):
         loop.cancel()
 
     assert received == list(range(EVENTS))
+
+
+async def test_first_events_keep_their_order_when_the_subscriptions_end_at_once():
+    received = []
+    done = asyncio.Event()
+
+    async def handle(event):
+        received.append(event.args[0])
+        if len(received) == 4:
+            done.set()
+
+    tasks = Tasks()
+    options = {"match": "exact", "keep": True, "last": 0, "newest": 0, "get_retained": False, "on_gap": None}
+    listeners = [Listener(tasks, topic, **options) for topic in ("a", "b")]
+    for listener in listeners:
+        listener.started = True
+        listener.set_handler(handle)
+
+    # The session closes before the handlers' tasks have had their first turn.
+    for n in range(4):
+        listener = listeners[n % 2]
+        listener.deliver(kleeblatt.Event((n,), {}, listener.topic, n + 1, {}))
+    for listener in listeners:
+        listener.end()
+    await done.wait()
+
+    assert received == [0, 1, 2, 3]
 
 
 async def test_busy_subscription_does_not_delay_others(url, uri):
