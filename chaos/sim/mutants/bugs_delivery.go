@@ -528,8 +528,8 @@ var deliveryMutants = []mutant{
 	},
 	{
 		"broker/eventstore/resume.go",
-		"\tr.restoreFloors(p)\n",
-		"",
+		"\ts := r.store\n\tr.restoreFloors(p)\n",
+		"\ts := r.store\n",
 		"a resume discards the floors",
 	},
 	{
