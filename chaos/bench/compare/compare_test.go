@@ -42,10 +42,10 @@ func TestTable(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 	x.hasRivals = true
-	want = `| workload | ours | limit | ratio | other | ratio |
+	want = `| workload | ours | limit | other | ratio, ours | ratio, limit |
 | --- | --- | --- | --- | --- | --- |
-| calls | 55.0k (30.0k–60.0k) | 80.0k | 0.55 (0.50–0.60) | 5.00k | 12.00 |
-| events | 1.50M | 2.00M | 0.75 | – | – |
+| calls | 55.0k (30.0k–60.0k) | 80.0k (60.0k–100k) | 5.00k | 12.00 | 20.00 |
+| events | 1.50M | 2.00M | – | – | – |
 `
 	if got := x.text(results); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)

@@ -20,7 +20,7 @@ const (
 	connectionsName = "connections"
 	// connectionRooms gives 18,000 clients, which fit a limit of 20,000 file descriptors.
 	connectionRooms = 3000
-	// connectionRate is the number of deliveries per second, which all three servers sustain.
+	// connectionRate is the number of deliveries per second, which all servers sustain.
 	connectionRate = 25_000
 	// A step is measured for connectionPeriods times the duration of a run, after roomWarmup.
 	connectionPeriods = 3
@@ -77,15 +77,21 @@ func (r *run) measureConnections(ctx context.Context) error {
 }
 
 func (t *trial) compareConnections(ctx context.Context) error {
-	ours, err := systems.Load("single")
+	kept, err := systems.Load(noOptions.system)
 	if err != nil {
 		return err
 	}
-	ours.Name = oneNode.name
+	plain := *kept
+	kept.Name = noOptions.name
+	plain.Name = plainRouting.name
+
 	for _, server := range []struct {
 		system   *systems.System
 		protocol string
-	}{{ours, rooms.WAMP}, {installedBun(), rooms.Bun}, {installedNATSOverWebSocket(), rooms.NATS}} {
+	}{
+		{kept, rooms.KeptWAMP}, {&plain, rooms.WAMP},
+		{installedBun(), rooms.Bun}, {installedNATSOverWebSocket(), rooms.NATS},
+	} {
 		if server.system == nil {
 			continue
 		}

@@ -24,6 +24,9 @@ func (t *table) contests(programs []program) (all []contest) {
 	}
 	for _, w := range t.rows {
 		for _, p := range programs {
+			if !p.runs(&w) {
+				continue
+			}
 			measure := func(t *trial, ctx context.Context) ([]float64, error) { return t.measureRow(ctx, &w, p) }
 			all = append(all, contest{what: w.what + ": " + p.name, figures: figures, measure: measure})
 		}
@@ -103,7 +106,7 @@ func connectionsContests() []contest {
 		if err != nil {
 			return nil, err
 		}
-		return t.loadServer(ctx, s, rooms.WAMP)
+		return t.loadServer(ctx, s, rooms.KeptWAMP)
 	}}
 	for _, f := range connectionFigures {
 		c.figures = append(c.figures, contestFigure{f.what, strings.HasSuffix(f.what, "per CPU second")})

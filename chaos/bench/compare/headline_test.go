@@ -87,14 +87,18 @@ func routingHeadline(app, connections, node *journal) string {
 		return valuesByRound(connections.results, connectionsName, server, 0)
 	}
 	var saturated, paced [][]string
-	for _, rival := range measuredServers(connections.results, connectionsName)[1:] {
+	for _, rival := range measuredServers(connections.results, connectionsName)[len(againstRivals.programs):] {
 		saturated = append(saturated, saturatedRows(node.results, rival)...)
 		// At a fixed rate, all servers deliver the same number of events per second.
-		byCPU := headlineRatio(ratios(deliveries(oneNode.name), deliveries(rival)))
-		paced = append(paced,
-			[]string{"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0], byCPU, absent})
+		cells := []string{"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0]}
+		for _, p := range againstRivals.programs {
+			cells = append(cells, headlineRatio(ratios(deliveries(p.name), deliveries(rival))), absent)
+		}
+		paced = append(paced, cells)
 	}
-	table := blocks.Table([]string{"workload", "rival", "by CPU", "by the clock"}, append(saturated, paced...))
+
+	head := []string{"workload", "rival", "no options, by CPU", "by the clock", "plain, by CPU", "by the clock"}
+	table := blocks.Table(head, append(saturated, paced...))
 	table += generatorLimit(node.results)
 
 	if connections.Commit != app.Commit {
@@ -114,17 +118,18 @@ var saturatedWorkloads = []struct{ what, description string }{
 func saturatedRows(results []Result, rival string) (rows [][]string) {
 	byClock := func(r *bench.Report) float64 { return r.ReceivedRate }
 	for _, w := range saturatedWorkloads {
-		paired := func(value func(*bench.Report) float64) []float64 {
-			return ratios(rounds(results, w.what, oneNode.name, value), rounds(results, w.what, rival, value))
+		if len(rounds(results, w.what, rival, perSecond)) == 0 {
+			continue
 		}
-		if len(paired(perSecond)) > 0 {
-			rows = append(rows, []string{
-				w.description,
-				strings.Fields(rival)[0],
-				headlineRatio(paired(perSecond)),
-				headlineRatio(paired(byClock)),
-			})
+
+		cells := []string{w.description, strings.Fields(rival)[0]}
+		for _, p := range againstRivals.programs {
+			for _, value := range []func(*bench.Report) float64{perSecond, byClock} {
+				paired := ratios(rounds(results, w.what, p.name, value), rounds(results, w.what, rival, value))
+				cells = append(cells, headlineRatio(paired))
+			}
 		}
+		rows = append(rows, cells)
 	}
 	return rows
 }
@@ -134,13 +139,15 @@ func saturatedRows(results []Result, rival string) (rows [][]string) {
 func generatorLimit(results []Result) string {
 	var limited, all int
 	for _, w := range saturatedWorkloads {
-		all += len(rounds(results, w.what, oneNode.name, perSecond))
-		limited += len(rounds(results, w.what, oneNode.name, func(r *bench.Report) float64 {
-			if r.Bottleneck == "" {
-				return 0
-			}
-			return perSecond(r)
-		}))
+		for _, p := range againstRivals.programs {
+			all += len(rounds(results, w.what, p.name, perSecond))
+			limited += len(rounds(results, w.what, p.name, func(r *bench.Report) float64 {
+				if r.Bottleneck == "" {
+					return 0
+				}
+				return perSecond(r)
+			}))
+		}
 	}
 
 	share := fmt.Sprintf("%d of its %d runs", limited, all)
@@ -168,11 +175,12 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 	record(&app, appShape{3, defaultWorkers}.name(), "Centrifugo 6", 2)
 	record(&app, appPings, "kleeblatt", 2)
 	record(&app, appPings, "Centrifugo 6"+fastPings, 5)
-	record(&connections, connectionsName, "kleeblatt", 4)
+	record(&connections, connectionsName, noOptions.name, 4)
+	record(&connections, connectionsName, plainRouting.name, 6)
 	record(&connections, connectionsName, "NATS 2", 5)
 	for server, report := range map[string]*bench.Report{
-		"kleeblatt": {ReceivedRate: 9, Routers: &bench.RouterUsage{PerCPUSecond: 30}, Bottleneck: "the generator"},
-		"NATS 2":    {ReceivedRate: 10, Routers: &bench.RouterUsage{PerCPUSecond: 10}},
+		noOptions.name: {ReceivedRate: 9, Routers: &bench.RouterUsage{PerCPUSecond: 30}, Bottleneck: "the generator"},
+		"NATS 2":       {ReceivedRate: 10, Routers: &bench.RouterUsage{PerCPUSecond: 10}},
 	} {
 		node.results = append(node.results, Result{Round: 1, What: fanOutRow.what, Program: server, Report: report})
 	}
@@ -181,8 +189,8 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 	for _, want := range []string{
 		"| page close | 1.2 | **0.5** |",
 		"3.0 KB of memory in kleeblatt, and 2.0 KB in Centrifugo 6",
-		"| NATS | **0.8** | – |\n",
-		"| NATS | 3.0 | **0.9** |\n",
+		"| NATS | **0.8** | – | 1.2 | – |\n",
+		"| NATS | 3.0 | **0.9** | – | – |\n",
 		"could not keep up in all of its runs",
 		"notice a dead node as soon | 2.5 |",
 	} {

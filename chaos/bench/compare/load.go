@@ -82,8 +82,11 @@ func (p startedProgram) aim(w *row) load {
 	if p.System.Files["cert.pem"] != "" {
 		l.CA = p.Fill(0, certFile)
 	}
-	l.Keep = l.Keep || p.keep
-	l.Once = p.once
+	if l.Flow == bench.PubSub {
+		l.Keep = p.keep
+		l.Once = p.once
+		l.Acknowledge = l.Acknowledge || p.once
+	}
 	l.Serializer = cmp.Or(l.Serializer, p.serializer, wamp.MsgPack)
 	return l
 }

@@ -187,7 +187,7 @@ func (t *table) measure(r *run, ctx context.Context) error {
 // measureRound runs a row's load against each program, and saves the results.
 func (r *run) measureRound(ctx context.Context, round int, w *row, programs []startedProgram) error {
 	for _, c := range programs {
-		if c.system == natsSystem && w.load.Flow == bench.Connect { // NATS has no sessions
+		if !c.runs(w) {
 			continue
 		}
 		if _, err := r.measure(ctx, round, w, c); err != nil {

@@ -24,9 +24,7 @@ type table struct {
 
 func (t *table) part(name string) part {
 	contestants := t.programs[1:] // the part node has the baseline
-	if t.hasRivals {
-		contestants = t.programs[:1]
-	} else if t.showsBaseline {
+	if t.hasRivals || t.showsBaseline {
 		contestants = t.programs
 	}
 	return part{name, t.measure, t.text, t.contests(contestants)}
@@ -41,7 +39,16 @@ type program struct {
 	// an additional listener; this and url may contain the placeholders of a [systems.System]
 	listen     string
 	url        string // where the generator connects; "": to the usual port
-	keep, once bool   // the options that its clients use
+	keep, once bool   // the options that its subscribers and publishers use
+	onlyEvents bool   // it would repeat another program's result in the rows without events
+}
+
+// runs reports whether the program is measured under a row's load.
+func (p *program) runs(w *row) bool {
+	if p.system == natsSystem {
+		return w.load.Flow != bench.Connect // NATS has no sessions
+	}
+	return !p.onlyEvents || w.load.Flow == bench.PubSub
 }
 
 type row struct {
@@ -72,12 +79,15 @@ var (
 
 var (
 	oneNode = program{name: "kleeblatt", system: "single", nodes: 1, cpus: 1}
-	overTLS = program{name: "TLS", system: "single", nodes: 1, cpus: 1, listen: secure, url: secure}
+	// The clients of noOptions behave as kleeblatt's do by default, and those of plainRouting opt out.
+	noOptions    = program{name: "no options", system: "single", nodes: 1, cpus: 1, keep: true, once: true}
+	plainRouting = program{name: "plain", system: "single", nodes: 1, cpus: 1, onlyEvents: true}
+	overTLS      = program{name: "TLS", system: "single", nodes: 1, cpus: 1, listen: secure, url: secure}
 )
 
 var againstRivals = table{
 	hasRivals: true,
-	programs:  []program{oneNode},
+	programs:  []program{noOptions, plainRouting},
 	rows: []row{
 		fanOutRow,
 		{what: "1 publisher, 1000 subscribers, 16 in flight", load: subscribers(1000, 16)},

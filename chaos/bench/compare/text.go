@@ -34,26 +34,36 @@ func (t *table) text(results []Result) string {
 // rowCells formats a row, given a function that returns a program's throughput in each round.
 type rowCells func(throughputs func(program string) map[int]float64) []string
 
-// absoluteColumns has the throughput of the first program, and for each other one its throughput
-// and the first one's ratio to it.
+// absoluteColumns has the throughputs of the table's programs, and for each rival its throughput
+// and their ratios to it.
 func (t *table) absoluteColumns(results []Result) ([]string, rowCells) {
-	first := t.programs[0].name
-	var others []string
+	var ours, rivals []string
+	for _, p := range t.programs {
+		ours = append(ours, p.name)
+	}
 	for _, r := range results {
-		if r.Round > 0 && r.Program != first && !slices.Contains(others, r.Program) {
-			others = append(others, r.Program)
+		if r.Round > 0 && !slices.Contains(ours, r.Program) && !slices.Contains(rivals, r.Program) {
+			rivals = append(rivals, r.Program)
 		}
 	}
-	head := []string{first}
-	for _, program := range others {
-		head = append(head, program, "ratio")
+
+	head := slices.Clone(ours)
+	for _, rival := range rivals {
+		head = append(head, rival)
+		for _, own := range ours {
+			head = append(head, "ratio, "+own)
+		}
 	}
-	return head, func(throughputs func(string) map[int]float64) []string {
-		own := throughputs(first)
-		cells := []string{withRange(sorted(own), short)}
-		for _, program := range others {
-			other := throughputs(program)
-			cells = append(cells, short(stats.Median(sorted(other))), withRange(ratios(own, other), twoDecimals))
+
+	return head, func(throughputs func(string) map[int]float64) (cells []string) {
+		for _, own := range ours {
+			cells = append(cells, withRange(sorted(throughputs(own)), short))
+		}
+		for _, rival := range rivals {
+			cells = append(cells, short(stats.Median(sorted(throughputs(rival)))))
+			for _, own := range ours {
+				cells = append(cells, withRange(ratios(throughputs(own), throughputs(rival)), twoDecimals))
+			}
 		}
 		return cells
 	}

@@ -10,9 +10,10 @@ import (
 
 // The values of Config.Protocol.
 const (
-	WAMP = "wamp" // with JSON
-	NATS = "nats"
-	Bun  = "bun" // the protocol of chaos/bench/compare/bun.mjs
+	WAMP     = "wamp" // with JSON
+	KeptWAMP = "kept" // the same with keep, once and acknowledge, as kleeblatt's clients without options
+	NATS     = "nats"
+	Bun      = "bun" // the protocol of chaos/bench/compare/bun.mjs
 )
 
 // protocol encodes the messages of one kind of server. A payload is a string that needs no
@@ -33,10 +34,14 @@ type protocol interface {
 	handleControl(c *websocket.Conn, message []byte, hasPayload bool) error
 }
 
-var protocols = map[string]protocol{
-	WAMP: wampProtocol{},
-	NATS: topicCalls{natsProtocol{}},
-	Bun:  topicCalls{bunProtocol{}},
+// newProtocol returns nil for an unknown name.
+func newProtocol(name string) protocol {
+	return map[string]protocol{
+		WAMP:     wampProtocol{},
+		KeptWAMP: keptProtocol{sequences: map[*websocket.Conn]*sequence{}},
+		NATS:     topicCalls{natsProtocol{}},
+		Bun:      topicCalls{bunProtocol{}},
+	}[name]
 }
 
 type wampProtocol struct{}

@@ -23,7 +23,7 @@ const (
 // Config describes the clients of one generator.
 type Config struct {
 	URLs       []string // plain WebSocket
-	Protocol   string   // WAMP, NATS or Bun
+	Protocol   string   // WAMP, KeptWAMP, NATS or Bun
 	Realm      string
 	Name       string // distinguishes the topics of generators that share a realm
 	Rooms      int
@@ -65,7 +65,7 @@ type Generator struct {
 
 // Open connects and subscribes all clients. They are disconnected when ctx ends, or by Close.
 func Open(ctx context.Context, cfg Config) (*Generator, error) {
-	g := &Generator{protocol: protocols[cfg.Protocol], clients: make([]member, cfg.Rooms*Size+2)}
+	g := &Generator{protocol: newProtocol(cfg.Protocol), clients: make([]member, cfg.Rooms*Size+2)}
 	if g.protocol == nil {
 		return nil, fmt.Errorf("unknown protocol %q", cfg.Protocol)
 	}

@@ -10,9 +10,15 @@ import (
 )
 
 func TestEachMemberReceivesItsOwnTopicAndItsRoom(t *testing.T) {
+	for _, protocol := range []string{WAMP, KeptWAMP} {
+		t.Run(protocol, func(t *testing.T) { runTwoRooms(t, protocol) })
+	}
+}
+
+func runTwoRooms(t *testing.T, protocol string) {
 	node := nodetest.Start(t, "--listen", "ws://127.0.0.1:0/ws", "--admin", "off", "--gossip", "off")
 	g, err := Open(t.Context(),
-		Config{URLs: node.URLs(), Protocol: WAMP, Realm: "realm1", Name: "a", Rooms: 2, Broadcasts: true})
+		Config{URLs: node.URLs(), Protocol: protocol, Realm: "realm1", Name: "a", Rooms: 2, Broadcasts: true})
 	if err != nil {
 		t.Fatal(err)
 	}
