@@ -13,10 +13,12 @@ import (
 //
 //	version, issuing incarnation, its uptime
 //	session ids, the issuer's signature of them, unproven session ids, subscription ids
-//	for each incarnation: id, its age if it has ended, and for each worker its flags, cursor, numbersReadFromReplicas and skipUpTo
+//	for each incarnation: id, its age if it has ended, and for each worker its flags, cursor, numbersReadFromReplicas and entries
 //	publisher sequences and floors, and the events that the client has reported as seen and that have not been replayed
 //	the last values of contested retained topics, in the format of those events (position_values.go)
 //	the remaining publisher sequences, in the same format (position_packed.go)
+//
+// The entries are those of skipUpTo, and those of earlyUpTo with earlyEntryBit in their ids.
 //
 // A position without subscriptions has no incarnations, and has the rest only after early events
 // (early.go). Release 0.12 refuses such a rest, and the client then resumes without a position.
@@ -102,6 +104,9 @@ func (r *SessionReader) appendCursors(e *messageEncoder) {
 	truncated := skipEntryCount > maxSkipEntriesInPosition
 	e.writeFlags(truncated)
 
+	// Without an early entry, a resume can only send a needless notice, so these get what is left.
+	spareEntries := maxSkipEntriesInPosition - skipEntryCount
+
 	e.writeCount(len(s.nodeList) + len(r.unknownNodeCursors))
 	for _, o := range s.nodeList {
 		e.writeID(o.ID)
@@ -111,7 +116,7 @@ func (r *SessionReader) appendCursors(e *messageEncoder) {
 		var previous uint64
 		for _, f := range o.feedsByWorker {
 			c := r.cursorOf(f)
-			previous = e.writeCursor(&c, previous, truncated)
+			previous = e.writeCursor(&c, c.entriesInPosition(&spareEntries), previous, truncated)
 		}
 	}
 
@@ -120,7 +125,7 @@ func (r *SessionReader) appendCursors(e *messageEncoder) {
 		e.writeEndTime(c.sourceHasEnded, c.endedAt, s.now)
 		e.writeCount(int(c.Worker))
 		e.writeCount(1)
-		e.writeCursor(c, 0, truncated)
+		e.writeCursor(c, c.entriesInPosition(&spareEntries), 0, truncated)
 	}
 }
 
@@ -134,9 +139,8 @@ func (e *messageEncoder) writeEndTime(ended bool, at, now int64) {
 // writeCursor appends a cursor and returns its publication number. The number is written XORed with
 // the number of the previous worker's cursor. That makes the varint short, because all workers of a
 // node start counting at the same RosterView.Base.
-func (e *messageEncoder) writeCursor(c *sourceCursor, previous uint64, truncate bool) (at uint64) {
-	at = c.publicationNumber
-	floors := c.skipUpTo
+func (e *messageEncoder) writeCursor(c *sourceCursor, floors map[uint64]uint64, previous uint64, truncate bool) uint64 {
+	at := c.publicationNumber
 	if truncate {
 		for _, floor := range floors {
 			if floor != skipUntilSourceResponds {
@@ -253,7 +257,7 @@ func (p *Position) readCursors(d *messageDecoder, now int64) {
 			previous = c.publicationNumber
 			if hasFloors {
 				for range d.readUintUpTo(maxSkipEntriesInPosition - skipEntryCount) {
-					c.setSkipUpTo(d.readID(), c.publicationNumber+d.readUint())
+					c.restoreEntry(d.readID(), c.publicationNumber+d.readUint())
 					skipEntryCount++
 				}
 			}

@@ -72,7 +72,7 @@ type sourceCursor struct {
 	// reported up to that number.
 	skipUpTo map[uint64]uint64
 	// earlyUpTo maps the id of a subscription that was early to the publication number at which it
-	// has started. Positions do not store it.
+	// has started.
 	earlyUpTo map[uint64]uint64
 	// numbersReadFromReplicas counts the publication numbers by which the cursor advanced while
 	// reading from replicas. Subtracting it from publicationNumber gives the number at which the

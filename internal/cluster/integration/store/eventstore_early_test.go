@@ -201,6 +201,34 @@ func TestEarlySubscriptionBesideABusyFarNodeHasNoGap(t *testing.T) {
 	sub.has("2")
 }
 
+// When the subscription starts, the reader is still fetching from before those unrelated events.
+func TestEarlySubscriptionThatStartsBehindASourceHasNoGapAfterAResume(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	w.Latency = roundTrip / 2
+	sub := w.subscriber("a", "list")
+	far := w.session("b", 0)
+	pub := &oncePublisher{w: w}
+	pub.connect("c")
+	w.Hold("c", "a")
+	pub.publish("list", 1)
+	pub.connect("b")
+
+	far.emit("unrelated", 0, 0)
+	pub.emit("list", 2, 0) // it waits for the event from c, so the reader has to fetch it
+	request := sub.subscribeEarly("job")
+	w.Release("c", "a")
+	for !sub.isConfirmed(request) {
+		w.Advance(time.Millisecond)
+	}
+
+	sub.close()
+	far.publish("job", 3)
+	sub.connect("c")
+
+	sub.has("1 2 3")
+}
+
 func TestEarlySubscriptionCountsOnceTowardsTheLimit(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1)
