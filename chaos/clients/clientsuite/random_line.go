@@ -128,7 +128,10 @@ func (l *line) observe(e transcriptEntry) {
 	switch {
 	case e.kind == "holds":
 		l.springTrap(e.connNumber)
+	case e.kind == "is cut":
+		l.noteCut(e.connNumber)
 	case e.kind == "cuts":
+		l.noteCut(e.connNumber)
 		l.isRecovering = true
 		l.setTrap()
 	case e.kind == directionSends && m.typeName() == "HELLO":
@@ -180,6 +183,16 @@ func (l *line) observe(e transcriptEntry) {
 		c.observe(e.kind, m)
 	default:
 		c.observe(e.kind, m)
+	}
+}
+
+// noteCut tells the checker that one connection is being cut, or all if conn is 0. The client can
+// react to that before the proxy records the disconnect.
+func (l *line) noteCut(conn int) {
+	for number, c := range l.connections {
+		if (conn == 0 || conn == number) && !c.hadGoodbye {
+			l.run.checker.Interrupted(c.clientName)
+		}
 	}
 }
 
