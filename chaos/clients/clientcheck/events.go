@@ -191,7 +191,10 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 	if a.client != b.client || a.number >= b.number {
 		return false
 	}
-	return a.lastConnection == b.firstConnection || (h.isKept() && a.isOnce())
+
+	// A retry of b takes another route, on which it can overtake a, like any later publication.
+	hasOneRoute := a.lastConnection == b.firstConnection && b.firstConnection == b.lastConnection
+	return hasOneRoute || (h.isKept() && a.isOnce())
 }
 
 // reorderings returns a line for each event that follows a later one of its publisher.
