@@ -55,6 +55,10 @@ const (
 	raftLease    = "raft-lease"
 )
 
+// waitingNodes is the number of nodes that leave a third of two CPUs idle, if their clients mostly
+// wait.
+const waitingNodes = 30
+
 func seconds(values ...int) (durations []time.Duration) {
 	for _, v := range values {
 		durations = append(durations, time.Duration(v)*time.Second)
@@ -85,7 +89,7 @@ var All = []*Spec{
 		Systems: []string{gossip, hybrid, raft, raftLease, "raft-lan"},
 		Nodes:   []int{5}, Durations: seconds(14), Repeats: 5,
 		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: minorityAndMajority, takesDelay: true,
-		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 45,
+		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "long-partition",
@@ -100,7 +104,7 @@ var All = []*Spec{
 		Systems: []string{gossip, hybrid, raft},
 		Nodes:   []int{3}, Durations: seconds(14, 25, 35, 50), Repeats: 3,
 		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: minorityAndMajority, takesDelay: true,
-		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 54,
+		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "no-majority",
@@ -113,9 +117,9 @@ var All = []*Spec{
 			{"both owners answer calls for", "both owners answer"},
 		},
 		Systems: []string{gossip, hybrid, raft, raftLease},
-		Nodes:   []int{5}, Durations: seconds(14), Repeats: 5,
+		Nodes:   []int{5}, Durations: seconds(14), Repeats: 3,
 		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: threeMinorities, takesDelay: true,
-		minNodes: 3, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 50,
+		minNodes: 3, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "convergence",
@@ -126,9 +130,9 @@ var All = []*Spec{
 			{"traffic between nodes to converge", "traffic to converge"},
 		},
 		Systems: []string{gossip, raftPatient},
-		Nodes:   []int{3, 5, 9, 15}, Durations: seconds(10), Repeats: 5,
+		Nodes:   []int{3, 5, 9, 15}, Durations: seconds(10), Repeats: 3,
 		Network: true, run: converge, defaultSplit: minorityAndMajority, takesDelay: true,
-		minNodes: 3, minDuration: time.Second, overhead: 9 * time.Second, concurrentNodes: 45,
+		minNodes: 3, minDuration: time.Second, overhead: 9 * time.Second, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "isolated-leader",
@@ -141,9 +145,9 @@ var All = []*Spec{
 			{"calls fail for", "other side: call outage"},
 		},
 		Systems: []string{gossip, hybrid, raft, raftLease},
-		Nodes:   []int{5}, Durations: seconds(11), Repeats: 5,
+		Nodes:   []int{5}, Durations: seconds(11), Repeats: 3,
 		Network: true, run: twoSides(leaderAlone), takesDelay: true,
-		minNodes: 3, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: 50,
+		minNodes: 3, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "frozen-leader",
@@ -154,9 +158,9 @@ var All = []*Spec{
 			{"slowest SUBSCRIBE with keep", "SUBSCRIBE with keep accepted max"},
 		},
 		Systems: []string{gossip, gossipNoWait, hybrid, raft},
-		Nodes:   []int{5}, Durations: seconds(5), Repeats: 5,
+		Nodes:   []int{5}, Durations: seconds(5), Repeats: 3,
 		run: frozenLeader, takesDelay: true,
-		minNodes: 3, minDuration: time.Second, overhead: 6 * time.Second, concurrentNodes: 35,
+		minNodes: 3, minDuration: time.Second, overhead: 6 * time.Second, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:      "slow-follower",
@@ -187,7 +191,7 @@ var All = []*Spec{
 		Nodes:     []int{3}, Durations: seconds(20), Repeats: 5,
 		Delays: []time.Duration{10 * time.Millisecond, 80 * time.Millisecond},
 		run:    requestLatency, takesDelay: true,
-		minNodes: 2, minDuration: time.Second, overhead: 9 * time.Second, concurrentNodes: 30,
+		minNodes: 2, minDuration: time.Second, overhead: 9 * time.Second, concurrentNodes: 24,
 	},
 	{
 		Name:    "churn",
@@ -210,9 +214,9 @@ var All = []*Spec{
 		Offered:   "10 clients, each of which opens and closes a session once per second, with a 1 s timeout",
 		Headlines: []Headline{{"successful connections", "connect ok"}, {"connection time, p99", "connect p99"}},
 		Systems:   []string{gossip, raft},
-		Nodes:     []int{5}, Durations: seconds(30), Repeats: 5,
+		Nodes:     []int{5}, Durations: seconds(30), Repeats: 3,
 		run: literalAvailability, takesNATS: true,
-		minNodes: 1, minDuration: 6 * time.Second, overhead: 6 * time.Second, concurrentNodes: 50,
+		minNodes: 1, minDuration: 6 * time.Second, overhead: 6 * time.Second, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "paper-size",
