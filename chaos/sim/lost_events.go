@@ -78,6 +78,10 @@ func lostEventHooks(outer *World) featureHooks {
 		if slowLink == config.DropEvents { // a smaller window would be full before that policy drops events
 			w.params.linkWindowBytes = 10 * w.params.linkInFlightBytes
 		}
+
+		// A simulated loop reads the burst of stall in microseconds, before another worker can pause
+		// the publisher. The subscribers' send queues therefore have to hold it.
+		w.params.outboxBytes = max(w.params.outboxBytes, 3*w.params.linkWindowBytes)
 		w.hooks = append(w.hooks, featureHooks{configure: func(_ *process, c *simnode.Config) {
 			c.ExtraRealms = append(c.ExtraRealms, route.RealmConfig{Name: crossbarRealm, LikeCrossbar: true})
 			adjust := c.Config
