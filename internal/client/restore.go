@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/pattern"
@@ -29,12 +30,20 @@ type restoreProgress struct {
 	// subscription has requested the retained events.
 	awaitingResume map[*Subscription]bool
 
+	// resumingByTopic holds the kept subscriptions that an earlier session has had.
+	resumingByTopic map[subscribedTopic][]*Subscription
+
 	// lostProcedures holds the registrations that no earlier session still serves. It never
 	// changes, so it needs no lock.
 	lostProcedures pattern.Map[lostProcedure]
 
 	replayedEventCount int
 	replayStillPending bool
+}
+
+type subscribedTopic struct {
+	topic string
+	match wamp.Match
 }
 
 // lostProcedure is a registration that has ended with an earlier session.
@@ -59,11 +68,15 @@ func newRestoreProgress(subs []*Subscription, regs []*Registration) *restoreProg
 		unfinishedItems: map[any]struct{}{stageSendingSubscribes: {}, stageResumingKept: {}},
 	}
 	p.awaitingResume = map[*Subscription]bool{}
+	p.resumingByTopic = map[subscribedTopic][]*Subscription{}
 
 	for _, sub := range subs {
 		if !sub.isKept {
 			p.unfinishedItems[sub] = struct{}{}
 			p.unsentSubscriptions = append(p.unsentSubscriptions, sub)
+		} else if sub.session != nil {
+			key := subscribedTopic{sub.topic, sub.match}
+			p.resumingByTopic[key] = append(p.resumingByTopic[key], sub)
 		}
 	}
 
@@ -130,6 +143,13 @@ func (p *restoreProgress) isResuming() bool {
 	return isUnfinished
 }
 
+// awaitsReplayOf reports whether the resume has yet to replay the topic of sub for some handler. p
+// may be nil.
+func (p *restoreProgress) awaitsReplayOf(sub *Subscription) bool {
+	return p.isResuming() && slices.ContainsFunc(p.resumingByTopic[subscribedTopic{sub.topic, sub.match}],
+		func(kept *Subscription) bool { return !kept.isRemoved })
+}
+
 // completeAwaitingResume starts the subscriptions in restoreProgress.awaitingResume. client.mu is
 // held.
 func (s *session) completeAwaitingResume() {
@@ -141,6 +161,7 @@ func (s *session) completeAwaitingResume() {
 		}
 	}
 	clear(s.restoreState.awaitingResume)
+	s.restoreState.resumingByTopic = nil
 }
 
 // isRestoring reports whether s is still restoring subscriptions or registrations. s may be nil.
