@@ -192,7 +192,7 @@ func (s *Store) appendLostEvents(
 				// Nothing has been published while the subscription was kept.
 				lost.advanceTo(last)
 			case s.firstPublicationNumber < t.bufferedSince.number:
-				lost.advanceTo(t.bufferedSince)
+				lost.advanceTo(s.recentPauses.lastPublicationUpTo(t.bufferedSince))
 			}
 		}
 

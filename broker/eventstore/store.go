@@ -120,6 +120,7 @@ type Store struct {
 	// the number of this worker's first publication; 0 if there is none
 	firstPublicationNumber  uint64
 	lastObservedPublication timedPublicationNumber // the last publication that lastPublication has noticed
+	recentPauses            publicationPauses
 	// ownLog.latestNumber when it was last announced in a msgLatestNumber
 	announcedPublicationNumber uint64
 	stallDetector              stallDetector
@@ -233,6 +234,7 @@ func (s *Store) bufferedBytes() int {
 // lastPublication returns the source's latest publication, kept or not.
 func (s *Store) lastPublication() timedPublicationNumber {
 	if s.ownLog.latestNumber > s.lastCheckedPublicationNumber {
+		s.recentPauses.add(s.lastObservedPublication, s.lastCheckedPublicationNumber)
 		s.lastObservedPublication = timedPublicationNumber{s.ownLog.latestNumber, s.now}
 		if s.firstPublicationNumber == 0 {
 			s.firstPublicationNumber = s.lastCheckedPublicationNumber + 1
