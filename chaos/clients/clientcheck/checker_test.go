@@ -95,6 +95,8 @@ func playLine(t *testing.T, c *Checker, line string) {
 		}
 	case "receive":
 		c.Received("a", number(words[1]))
+	case "early":
+		c.RespondedEarly("a", words[1])
 	case "move":
 		c.SessionChanged(words[1])
 	case "cut":

@@ -32,8 +32,9 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 	case "no_start":
 		// A client's handlers of one topic share a subscription, and thus its notices.
 		return slices.ContainsFunc(c.commands, func(other *command) bool {
-			return other.handler != nil && other.handler.wasResumedEarly && other.client == h.client &&
-				other.topic() == h.topic() && h.issuedAt < cmp.Or(other.repliedAt, never)
+			sharesStart := other.handler != nil && other.client == h.client && other.topic() == h.topic() &&
+				h.issuedAt < cmp.Or(other.repliedAt, never)
+			return sharesStart && (other.handler.wasResumedEarly || c.lacksEarlyEventOfMovedPublisher(other.handler))
 		})
 	case "unreachable":
 		precedesPast := followsFault && h.option("last") != nil && len(h.deliveries) == 0 && len(c.outages) > 0
@@ -51,6 +52,17 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 		})
 	}
 	return false
+}
+
+// lacksEarlyEventOfMovedPublisher reports whether a handler has missed an event between its early
+// response and its confirmation, from a publisher that has changed its connection. Such an event may
+// have to wait for earlier ones, but is in no replay buffer yet.
+func (c *Checker) lacksEarlyEventOfMovedPublisher(h *handler) bool {
+	start := period{h.issuedAt, cmp.Or(h.repliedAt, never)}
+	return h.isEarly && slices.ContainsFunc(c.publications, func(p *publication) bool {
+		inFlight := period{p.issuedAt, cmp.Or(p.repliedAt, never)}
+		return p.isOnce() && p.lastConnection > 1 && h.matches(p.topic()) && !h.has(p) && start.overlaps(inFlight)
+	})
 }
 
 // sharesIncompletePast reports whether a kept handler's client has read the past of its topic
