@@ -10,8 +10,9 @@ import (
 )
 
 // joiningNodeTimeout is how long reads wait for the link to a node that has just started or
-// returned.
-const joiningNodeTimeout = int64(2 * time.Second)
+// returned. With TLS and the exchange of the tables, that takes about seven round trips, which can
+// be 300 ms each between continents.
+const joiningNodeTimeout = int64(3 * time.Second)
 
 // NodeSummary is a summary of the other nodes that may have events, and of whether they are
 // reachable. It is immutable, and is replaced only if its content changes.

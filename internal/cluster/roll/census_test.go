@@ -131,3 +131,19 @@ func TestOlderReleaseDoesNotEndTheWaitForARefusingNode(t *testing.T) {
 		t.Error("reads are complete, although only a peer's refused connection suggests a crash")
 	}
 }
+
+func TestReadsWaitForADistantJoiningNode(t *testing.T) {
+	const roundTrip = int64(300 * time.Millisecond)
+
+	n := newNode("a")
+	n.now = int64(time.Second)
+	n.peers = []peer.Info{{Name: "b", Alive: true, State: gossip.Hidden}}
+	n.PeersChanged()
+	n.Tick()
+
+	n.now += 8 * roundTrip
+	n.Tick()
+	if c := n.NodeSummary(); !c.AwaitsJoiningNode || !c.HasAllEvents(false) {
+		t.Errorf("while the link is being set up, the census is %+v", c)
+	}
+}
