@@ -257,7 +257,7 @@ var All = []*Spec{
 			{"time until it is acknowledged", "milliseconds per publication, acknowledged"},
 		},
 		Systems:     []string{gossip, raft},
-		Nodes:       []int{5},
+		Nodes:       []int{1}, // more nodes saturate two CPUs
 		Durations:   seconds(9),
 		Repeats:     3,
 		run:         literalLoad,
