@@ -28,6 +28,8 @@ type command struct {
 	handler   *handler // of a subscribe
 	lastShown Fields   // the latest members of a join, or view of a sync
 	itemsRead int      // of a stream
+	// firstLoadAt is when a sync's subscription was confirmed. Its reply does not wait for that.
+	firstLoadAt moment
 }
 
 func (c *command) option(name string) any { return dict(c.fields["options"])[name] }
@@ -204,6 +206,8 @@ func (c *Checker) Event(name, event string, fields Fields) {
 		}
 	case "members":
 		cmd.lastShown = fields
+	case "load":
+		cmd.firstLoadAt = cmp.Or(cmd.firstLoadAt, c.now)
 	case "view":
 		cmd.lastShown = fields
 		c.checkView(cmd)

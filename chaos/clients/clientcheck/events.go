@@ -175,7 +175,8 @@ func (c *Checker) isOneSequence(first, second delivery) bool {
 func (c *Checker) keepsWithoutPause(from, to *handler) bool {
 	for keptUntil := from.endedAt; from != to && keptUntil != 0 && keptUntil < to.repliedAt; {
 		i := slices.IndexFunc(c.commands, func(cmd *command) bool {
-			isKept := cmd.op == "sync" || (cmd.handler != nil && cmd.handler.isKept())
+			isConfirmedSync := cmd.firstLoadAt != 0 && cmd.firstLoadAt < keptUntil
+			isKept := isConfirmedSync || (cmd.handler != nil && cmd.handler.isKept())
 			return isKept && cmd.client == to.client && cmd.isOpenAt(keptUntil)
 		})
 		if i < 0 {
