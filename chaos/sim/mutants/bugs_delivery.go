@@ -142,7 +142,7 @@ var deliveryMutants = []mutant{
 		"internal/cluster/mesh/peer.go",
 		"InCredit})\n\t}\n\n\tm.requests.failRequestsTo(p)",
 		"InCredit})\n\t}",
-		"swarm: the requests of a replaced link wait for their timeouts",
+		"the requests of a replaced link wait for their timeouts",
 	},
 	{
 		"internal/node/mailbox.go",

@@ -186,7 +186,6 @@ var killingRunsByMutant = map[string]mutantRun{
 	"swarm: the first replica to respond counts as the longest":                {1, "--swarm"},
 	"swarm: the past includes events in transit":                               {12, "--swarm"},
 	"swarm: the past lacks the events that arrive during its read":             {1, "--swarm"},
-	"swarm: the requests of a replaced link wait for their timeouts":           {937, "--swarm"},
 	"swarm: two replays wait for each other":                                   {83, "--swarm --with resumers"},
 	"swarm: workers do not borrow the replay budget":                           {1, "--swarm --with one-fault,small-replay"},
 	"templates keep the values of the first token":                             {94000000, "--swarm --calm --with renewals"},

@@ -158,6 +158,9 @@ var killingTestsByMutant = map[string]namedTest{
 	"a restarted node does not learn of its earlier kept subscriptions": {
 		"internal/cluster/integration/store", "TestRestartedNodeKeepsItsEarlierSubscriptions",
 	},
+	"the requests of a replaced link wait for their timeouts": {
+		"internal/cluster/integration", "TestRequestFailsWhenTheLinkIsReplaced",
+	},
 	"a joining node misses a subscriber that leaves": {
 		"broker/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables",
 	},
