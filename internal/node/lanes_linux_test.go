@@ -63,3 +63,27 @@ func TestDetachedLanes(t *testing.T) {
 		}
 	}
 }
+
+// Only the node that dials the link finds out that the advertised Unix socket is in another network
+// namespace. The other node must detach its lanes too.
+func TestLanesDetachIfTheLinkSocketIsOutOfReach(t *testing.T) {
+	t.Parallel()
+	elsewhere := embedderSettings{rewriteLinkSocket: func(path string) string { return path + "-elsewhere" }}
+	named := func(name string) []string { return []string{"--name", name} }
+	nodes := startPair(t, elsewhere, named, "--workers", "2", "--lane-connections", "always")
+
+	var publishers []*client
+	for _, n := range nodes {
+		n.server.ReserveFirstLoop(true) // so that the clients are on the worker with a lane of its own
+		join(t, n).subscribe("t.lanes", wamp.Exact)
+		publishers = append(publishers, join(t, n))
+	}
+	settle(t, nodes...)
+
+	eventually(t, "a lane connection in each direction", func() bool {
+		for _, p := range publishers {
+			p.publish("t.lanes", 1)
+		}
+		return linkTo(nodes[0], nodes[1]).Detached == 2
+	}, nodes...)
+}
