@@ -63,7 +63,8 @@
 // leave a hole (replicate.go, window.go). It cannot know whether the source had heard of a
 // subscription, so a cursor that the source has never confirmed ends in the notice no_start. To
 // make that rare, a starting node fetches the subscriptions of disconnected clients before it
-// serves (listing.go).
+// serves (listing.go). A subscription does not wait for a node that is still loading its tables,
+// because that node applies the subscription before it serves (late.go).
 //
 // Checks: "no unannounced losses", TestLogAgainstAList,
 // TestReplicaLearnsOfLossesDespiteALostReport. The rule "gap notices have a cause" prevents the

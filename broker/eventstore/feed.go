@@ -39,6 +39,10 @@ type sourceFeed struct {
 	confirmedFetchSerial uint64
 	needsConfirmation    bool   // a fetch must be sent even if no cursor waits for one
 	confirmedSyncSerial  uint64 // the serial number of the last msgSyncRequest that the source's worker has confirmed
+	// These fields describe the last fetch that the source has refused because its node was still
+	// starting.
+	startingFetchSerial uint64
+	lastStartingAt      int64
 
 	queuedCursors  []*sourceCursor // the cursors that wait for the next fetch
 	delayedCursors []*sourceCursor // the cursors that are queued for a fetch again at the time retryAt
@@ -258,7 +262,8 @@ func (s *Store) checkFeedTimeouts() {
 			s.retryFetch(f)
 		}
 
-		if f.failingSince == 0 || f.failingTooLong || s.now-f.failingSince < unreachableSourceTimeout {
+		failingFor := s.now - max(f.failingSince, f.lastStartingAt)
+		if f.failingSince == 0 || f.failingTooLong || failingFor < unreachableSourceTimeout {
 			continue
 		}
 

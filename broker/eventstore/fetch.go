@@ -216,6 +216,10 @@ func (s *Store) onFetchResponse(d *messageDecoder) {
 		return
 	}
 
+	if p.sourceIsStarting {
+		s.onSourceStarting(f, serial)
+	}
+
 	q := f.fetchInFlight
 	if q == nil || q.requestSerial != serial {
 		s.onOverlappingConfirmation(f, serial, &p)

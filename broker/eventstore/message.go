@@ -3,6 +3,7 @@ package eventstore
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
@@ -17,7 +18,7 @@ const (
 	msgFetch            // asks a source for the events after some cursors
 	msgFetchRefused     // replaces msgFetch while the source's node does not forward events to the sender
 	msgFetchFromReplica // asks a replica for a source's events after some cursors
-	msgFetchResponse    // the response to msgFetch, msgFetchRefused and msgFetchFromReplica
+	msgFetchResponse    // the response to each kind of fetch
 
 	msgLatestNumber      // announces a source's latest publication number to every worker
 	msgLiveEventsDropped // notifies every worker that live frames of a source were dropped
@@ -32,6 +33,8 @@ const (
 	msgSyncResponse // the response to msgSyncRequest
 
 	msgReturnBudget // asks the other workers of the same node to return borrowed memory; never sent on a link
+
+	msgFetchWhileStarting // is like msgFetchRefused, on a node that does not serve clients yet
 )
 
 // A message is a forward frame of kind wire.EventStoreMessage:
@@ -79,9 +82,16 @@ func IsFetch(msg []byte) bool {
 
 // MarkFetchRefused returns a copy of a fetch request with the type msgFetchRefused. The source
 // refuses such a request, and the requester then retries it.
-func MarkFetchRefused(fetch []byte) []byte {
-	msg := append([]byte(nil), fetch...)
-	msg[typeByteOffset] = byte(msgFetchRefused)
+func MarkFetchRefused(fetch []byte) []byte { return withType(fetch, msgFetchRefused) }
+
+// MarkFetchWhileStarting is like MarkFetchRefused, but the refusal also ends the requester's waits
+// for a confirmation. The caller must apply the requester's subscriptions before it serves clients.
+// If it fails to, the subscribers get a gap notice for the events that they miss.
+func MarkFetchWhileStarting(fetch []byte) []byte { return withType(fetch, msgFetchWhileStarting) }
+
+func withType(original []byte, t messageType) []byte {
+	msg := slices.Clone(original)
+	msg[typeByteOffset] = byte(t)
 	return msg
 }
 

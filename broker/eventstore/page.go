@@ -14,6 +14,9 @@ import "slices"
 // fetchResponsePage is a decoded response to a fetch.
 type fetchResponsePage struct {
 	wasRefused bool // the source does not forward to this node yet, or the queried node has no replica
+	// sourceIsStarting is true if the refusing source has no clients yet. See
+	// MarkFetchWhileStarting.
+	sourceIsStarting bool
 	// sourceHasShutDown is true if the source has shut down gracefully, so that head, its latest
 	// publication number, is final.
 	sourceHasShutDown bool
@@ -112,7 +115,8 @@ func (s *Store) onFetch(t messageType, from Address, d *messageDecoder) {
 		lane = s.requestLane()
 	}
 
-	refused := t == msgFetchRefused || l == nil || l.source != source
+	isStarting := t == msgFetchWhileStarting
+	refused := t == msgFetchRefused || isStarting || l == nil || l.source != source
 	if refused {
 		l = newLog(source, &s.realmMemoryShares)
 	}
@@ -120,7 +124,7 @@ func (s *Store) onFetch(t messageType, from Address, d *messageDecoder) {
 	e := s.beginMessage(msgFetchResponse, from.Worker)
 	e.writeUint(serial)
 	e.writeSource(source)
-	e.writeFlags(refused, l.sourceHasShutDown)
+	e.writeFlags(refused, l.sourceHasShutDown, isStarting)
 	e.writeUint(l.latestNumber)
 	e.writeTimedNumber(l.bufferingGuaranteedFrom, s.now)
 
@@ -210,7 +214,7 @@ func (s *Store) appendLostEvents(
 }
 
 func (d *messageDecoder) readPage(now int64) (p fetchResponsePage) {
-	d.readFlags(&p.wasRefused, &p.sourceHasShutDown)
+	d.readFlags(&p.wasRefused, &p.sourceHasShutDown, &p.sourceIsStarting)
 	p.latestNumber = d.readUint()
 	p.bufferingGuaranteedFrom = d.readTimedNumber(now)
 

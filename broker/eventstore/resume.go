@@ -315,7 +315,7 @@ func (r *SessionReader) finishResumeIfReady() {
 			continue
 		}
 		result.HasPendingSources = true
-		if s.isSkipped(c.sourceFeed) {
+		if s.isSkipped(c.sourceFeed) || c.sourceFeed.isStarting() {
 			continue
 		}
 		if (c.sourceFeed == nil || c.sourceFeed.expectsEventsOrGapSoon(s.now)) && s.now-x.startedAt < resumeTimeout {

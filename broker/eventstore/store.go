@@ -438,7 +438,7 @@ func (s *Store) dispatchMessage(slot uint8, msg []byte) error {
 	}
 
 	switch t {
-	case msgFetch, msgFetchRefused, msgFetchFromReplica:
+	case msgFetch, msgFetchRefused, msgFetchWhileStarting, msgFetchFromReplica:
 		s.onFetch(t, Address{slot, from.Worker}, d)
 	case msgFetchResponse:
 		s.onFetchResponse(d)

@@ -1,0 +1,83 @@
+package integration
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/testing/simnode"
+)
+
+// slowStart is a cluster whose node b has just started, and needs many round trips for the tables
+// of node a.
+type slowStart struct {
+	*resumeWorld
+	isReady bool
+}
+
+// newSlowStart returns a slowStart whose duration is about 1 s for each 100 subscriptions.
+func newSlowStart(t *testing.T, subscriptionCount int) *slowStart {
+	w := &slowStart{resumeWorld: newResumeWorld(t, 2)}
+	w.Configure = func(c *simnode.Config) {
+		c.Gossip = func(c *gossip.Config) {
+			c.FrameBytes = 1
+			c.LogOps = 128
+		}
+	}
+	w.StartCluster(2, "a")
+	w.Advance(time.Second)
+	w.subscriber("a", strings.Fields(count(1, subscriptionCount))...)
+
+	w.Latency = 40 * time.Millisecond
+	w.Configure = func(c *simnode.Config) { c.Ready = func() { w.isReady = true } }
+	w.add("b")
+	return w
+}
+
+// awaitReady returns as soon as node b would accept its first client.
+func (w *slowStart) awaitReady() {
+	w.T.Helper()
+	for range 100_000 {
+		if w.isReady {
+			return
+		}
+		w.Advance(time.Millisecond)
+	}
+	w.T.Fatal("the node does not become ready")
+}
+
+func TestSubscribeDoesNotWaitForTheStartOfANode(t *testing.T) {
+	t.Parallel()
+	w := newSlowStart(t, 1000)
+
+	before := w.Now
+	sub := w.subscriber("a", "t")
+	if took := time.Duration(w.Now - before); took > 1500*time.Millisecond {
+		t.Errorf("the subscription took %v, want at most 1.5 s", took)
+	}
+	if w.isReady {
+		t.Fatal("the node was ready before the subscription had started")
+	}
+
+	w.awaitReady()
+	w.session("b", 1).publish("t", 1)
+	w.Advance(time.Second)
+	sub.has("1")
+}
+
+func TestLongStartOfANodeCausesNoGapNotice(t *testing.T) {
+	t.Parallel()
+	w := newSlowStart(t, 4500)
+	sub := w.subscriber("a", "t")
+
+	w.Advance(35 * time.Second)
+	if w.isReady {
+		t.Fatal("the node was ready within the time after which a source counts as unreachable")
+	}
+
+	w.awaitReady()
+	w.session("b", 1).publish("t", 1)
+	w.Advance(time.Second)
+	sub.has("1")
+}
