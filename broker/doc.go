@@ -52,6 +52,9 @@
 // corrections, and a cleared event if nothing is stored (retained_cleared.go). An outbox never
 // drops a value without the worker's knowledge (retained_overflow.go).
 //
+// A client that reconnects to a node that is behind skips the older stored value, and lists the
+// topic in x_missing. The check then waits for all nodes, at most for maxWaitForDownNodes.
+//
 // A follower whose SUBSCRIBE has created the subscription skips the live events that are older than
 // its retained one (retained_replay.go). The router drops no other event for its version, because a
 // client's handlers share a subscription. Clients with x_corrections get the versions, and take a
@@ -60,10 +63,9 @@
 // Fault model: publications may race, clients may reconnect, and nodes may crash or be partitioned.
 // A follower ends with the stored value, except in these cases:
 //
-//   - A follower changes its session, and the next node does not know its last value. That node can
-//     only send the stored event, which a client discards if it has had it before a value with a
-//     higher or unknown version: one that a crash or a restore has lost, a late retry, or one that
-//     a node before release 0.12 has stored.
+//   - A follower changes its session, and its last value has an unknown version, because a node
+//     before release 0.12 has stored it. The client discards the stored event if it has had that
+//     before.
 //   - A position exceeds maxContestedPerPosition, or its space for values, and the resume
 //     has no gap.
 //   - A follower publishes with exclude_me while another value is on its way to it. The worker

@@ -83,12 +83,28 @@ func (v *retainedValues) onMissing(slot uint32, e *topics.Entry, uris [][]byte) 
 
 		events := f.realm.Retained().Of(topic)
 		if c.latestFor(&x, events) != nil {
+			v.onStoredValueSkipped(slot, x.key, topic)
 			continue
 		}
 		x.gone = c.provenGone(&x, events)
 		if x.gone.exist() {
 			c.sendCleared(&x, topic)
 		}
+	}
+}
+
+// onStoredValueSkipped handles a missing topic that has a value. The client has skipped that value
+// for a newer one, which this node may still get. Otherwise the check sends a correction.
+func (v *retainedValues) onStoredValueSkipped(slot uint32, k subscriberKey, topic string) {
+	// The HTTP bridge lists all values of a client, and skips none.
+	sessions := &v.broker.core.Sessions
+	if sessions.BySlot[slot].WAMPRoles.SubscriberFeatures&wamp.FeatureStoredValue == 0 {
+		return
+	}
+
+	if t := v.touch(sessions.BySlot[slot].Realm, topic, false); t != nil {
+		t.setValue(k, lastValue{id: unknownValue.id, isFromUnknownNode: true})
+		v.chargeGrowth(t)
 	}
 }
 

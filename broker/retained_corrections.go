@@ -27,6 +27,9 @@ const (
 	maxTableLag = int64(10 * time.Second)
 	// maxTestamentLag is how long the check of a testament waits for its topic's first event.
 	maxTestamentLag = int64(20 * time.Second)
+	// maxWaitForDownNodes is how long a client keeps a value that only an unreachable node may have.
+	// A lost machine stays unreachable until it is forgotten.
+	maxWaitForDownNodes = int64(30 * time.Second)
 )
 
 // checkSchedule is the progress of a topicCheck. A check is in exactly one of the lists and maps of
@@ -329,6 +332,8 @@ func (c *corrections) correct(x *comparison) checkOutcome {
 	case !x.check.isConfirmed:
 		return checkNeedsRound
 	case x.stored == nil && !x.gone.exist():
+		// The value's tombstone may be on a node that is unreachable now.
+		c.values.missingValues.Put(subscriberTopic{x.key, topics.Hash(x.check.topic)}, true)
 		return checkIsDone
 	case c.isBlocked(x):
 		return checkMustWait
@@ -343,6 +348,11 @@ func (c *corrections) correct(x *comparison) checkOutcome {
 // awaitsTable reports whether the subscriber's value may be newer than the stored one, even after a
 // confirmationRound.
 func (c *corrections) awaitsTable(x *comparison) bool {
+	b := c.broker
+	if x.last.isFromUnknownNode {
+		return b.eventRecovery.store.IsAnyNodeDown() && b.core.Now < x.check.activeAt+maxWaitForDownNodes
+	}
+
 	t := x.check
 	hasLost := x.stored != nil && x.last.version != 0 && x.last.version < x.stored.Clock
 	if !x.last.isLive || hasLost || slices.Contains(t.recentlyStored[:], x.last.id) {
@@ -351,7 +361,6 @@ func (c *corrections) awaitsTable(x *comparison) bool {
 
 	// If a link fails in one direction, events still arrive, but no round waits for their table
 	// changes.
-	b := c.broker
 	if node := x.last.node; node != 0 && (!b.core.Peers.IsReachable(node) || b.eventRecovery.store.IsNodeDown(node)) {
 		return true
 	}
@@ -410,7 +419,11 @@ func (c *corrections) send(x *comparison) {
 	// Clients discard a publication id that they have already seen. The new id is the same on all
 	// nodes that correct the same value.
 	mayHaveSeenID := x.last.id != f.ID && (x.last.isLive || x.last.isTestament)
-	if mayHaveSeenID {
+	switch {
+	case x.last.isFromUnknownNode:
+		f.OriginalID = f.ID
+		f.ID = b.core.RandomID()
+	case mayHaveSeenID:
 		f.OriginalID = f.ID
 		f.ID = topics.Prefers(x.last.id+x.stored.Clock+topics.Hash(x.stored.Node), f.ID)>>11 + 1
 	}

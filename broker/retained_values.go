@@ -60,6 +60,9 @@ type lastValue struct {
 	isTestament   bool
 	mayBeRetry    bool // its version may be too high
 	isPartial     bool // a later handler of the subscription has got another value
+	// isFromUnknownNode is set if the client has only reported that its value is newer than the
+	// stored one.
+	isFromUnknownNode bool
 }
 
 func liveValue(f *wire.Frame, node route.NodeSlot) lastValue {
@@ -152,7 +155,8 @@ type retainedValues struct {
 	bytesByRealm map[*route.Realm]int
 	totalBytes   int
 
-	// missingValues has the topics that followers have listed in x_missing.
+	// missingValues has the topics on which a follower has a value that the table lacks: those that
+	// it has listed in x_missing, and those whose check has ended without a proof.
 	missingValues recent.Map[subscriberTopic, bool]
 	// replacedValues has the topics on which a resumed follower has got a value while the events of
 	// its earlier session could still arrive.

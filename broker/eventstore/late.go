@@ -18,14 +18,14 @@ func (s *Store) onSourceStarting(f *sourceFeed, serial uint64) {
 }
 
 // isStarting reports whether the source's node had no clients yet at its latest response.
-func (f *sourceFeed) isStarting() bool { return f != nil && f.node.Up && f.lastStartingAt > f.lastPageAt }
+func (f *sourceFeed) isStarting() bool {
+	return f != nil && f.node.Up && f.lastStartingAt > f.lastPageAt
+}
 
-// AwaitedSourcesConfirmed is like SourcesConfirmed, but ignores the skipped nodes, and those that
-// were still starting after t.
+// AwaitedSourcesConfirmed is like SourcesConfirmed, but ignores the skipped nodes.
 func (s *Store) AwaitedSourcesConfirmed(t wire.ConfirmationSerial) bool {
 	for f := range s.allFeeds {
-		hasResponded := f.hasConfirmed(t) || f.startingFetchSerial > uint64(t)
-		if f.node.Up && !f.sourceHasShutDown && !hasResponded && !s.isSkipped(f) {
+		if f.owesConfirmation(t) && !s.isSkipped(f) {
 			return false
 		}
 	}

@@ -136,11 +136,17 @@ func (s *Store) FirstUnconfirmedSerial(source wire.Source) wire.ConfirmationSeri
 	return wire.ConfirmationSerial(f.confirmedFetchSerial)
 }
 
-// SourcesConfirmed reports whether every reachable source has sent a confirmation since
-// RequestConfirmations returned t.
+// owesConfirmation reports whether a wait for t concerns the source. One that was still starting
+// after t is like one that joins later.
+func (f *sourceFeed) owesConfirmation(t wire.ConfirmationSerial) bool {
+	return f.node.Up && !f.sourceHasShutDown && !f.hasConfirmed(t) && f.startingFetchSerial <= uint64(t)
+}
+
+// SourcesConfirmed reports whether every reachable source that may have published has sent a
+// confirmation since RequestConfirmations returned t.
 func (s *Store) SourcesConfirmed(t wire.ConfirmationSerial) bool {
 	for f := range s.allFeeds {
-		if f.node.Up && !f.sourceHasShutDown && !f.hasConfirmed(t) {
+		if f.owesConfirmation(t) {
 			return false
 		}
 	}
@@ -151,6 +157,11 @@ func (s *Store) SourcesConfirmed(t wire.ConfirmationSerial) bool {
 // SourcesConfirmed.
 func (s *Store) IsNodeDown(slot uint8) bool {
 	return slices.ContainsFunc(s.nodeList, func(o *sourceNode) bool { return o.Slot == slot && !o.Up && !o.Ended })
+}
+
+// IsAnyNodeDown is like IsNodeDown for all peers.
+func (s *Store) IsAnyNodeDown() bool {
+	return slices.ContainsFunc(s.nodeList, func(o *sourceNode) bool { return !o.Up && !o.Ended })
 }
 
 // LocalSourcesConfirmed is like SourcesConfirmed for the workers of this node.

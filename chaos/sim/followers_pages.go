@@ -14,6 +14,7 @@ import (
 //
 //   - A page ends with the value that a new page gets, which can be its own or none.
 //   - It loses its value only after a clear or an expiry, even on a node that is behind.
+//   - After a move, it goes back to an older value only if the newer one has lost.
 //   - A follower without x_stored_value gets no cleared event.
 
 const (
@@ -40,13 +41,14 @@ type pageWrite struct {
 	endsAt int64 // when it leaves the topic without a value, or 0 for never
 }
 
-// valuePage handles events as the client specification requires, except that it skips no value.
+// valuePage handles events as the client specification requires, except that it skips no live value.
 type valuePage struct {
 	round  *pageRound
 	client *jsonClient
 
 	value                int // 0 for none
 	version, publication float64
+	isConfirmed          bool // the current session has sent that value, or has replaced it
 }
 
 func (r *pageRound) play() {
@@ -84,7 +86,10 @@ func (r *pageRound) takeRandomStep() {
 	p := pickRandom(w.random, r.pages)
 	value := len(r.writes) + 1
 
-	switch n := w.random.IntN(10); {
+	n := w.random.IntN(10)
+	w.logf("a page on %v takes step %d, with the value %d", p.client.conn.process, n, value)
+
+	switch {
 	case n < 2:
 		r.writes = append(r.writes, pageWrite{sentAt: w.now})
 		p.client.request(nil, wamp.Publish, `{"retain":true},%q,[%d]`, r.topic, value)
@@ -176,16 +181,26 @@ func (p *valuePage) connect(at *site) {
 	c.subscriberRole = `"features":{"x_stored_value":true}`
 	c.onEvent = p.onEvent
 	p.client = c
+	p.round.world.logf("a page with the value %d of %s connects to %s", p.value, topic, at.name)
+	p.isConfirmed = false
 
-	c.request(func([]any) {
-		if p.value != 0 && p.client == c {
+	reportMissing := func([]any) {
+		if p.value != 0 && p.client == c && !p.isConfirmed {
 			c.request(func([]any) {}, wamp.Subscribe, `{"x_missing":[%[1]q]},%[1]q`, topic)
+		}
+	}
+	c.request(func([]any) {
+		// The response to a second SUBSCRIBE follows the retained event.
+		if p.value != 0 && p.client == c {
+			c.request(reportMissing, wamp.Subscribe, `{},%q`, topic)
 		}
 	}, wamp.Subscribe, `{"get_retained":true,"x_corrections":true},%q`, topic)
 }
 
 func (p *valuePage) onEvent(event []any) {
 	r := p.round
+	r.world.logf("a page on %v with the value %d gets %v", p.client.conn.process, p.value, event)
+
 	details := event[3].(map[string]any)
 	version, _ := details[wamp.DetailVersion].(float64)
 	publication, isRenamed := details[wamp.DetailOriginal].(float64)
@@ -193,8 +208,19 @@ func (p *valuePage) onEvent(event []any) {
 		publication = event[2].(float64)
 	}
 
+	isOlderThanEarlierSession := p.value != 0 && !p.isConfirmed && publication != p.publication &&
+		version > wamp.UnknownVersion && version < p.version
+	isRetained := details["retained"] == true
+
 	switch {
+	case isOlderThanEarlierSession && isRetained && details[wamp.DetailCorrection] != true:
+		// The node may be behind.
 	case details[wamp.DetailCleared] != true:
+		if isOlderThanEarlierSession && isRetained && r.isWinning(uint64(p.publication)) {
+			r.world.reportViolation("%v takes a page back from the value %d of %s, which has won: %v",
+				p.client.conn.process, p.value, r.topic, event)
+		}
+		p.isConfirmed = true
 		p.value = firstArgumentAsInt(event[4])
 		p.version = version
 		p.publication = publication

@@ -15,7 +15,7 @@ import (
 // live events either.
 //
 // In the end, the client lists the values that the new session has not confirmed. The router knows
-// which of them are gone.
+// which of them are gone or lost.
 
 // missingPerRequest is the number of topics in one x_missing, which has to fit a small limit on
 // messages.

@@ -4,6 +4,18 @@ package mutants
 var valueMutants = []mutant{
 	{
 		"broker/retained_corrections.go",
+		"topics.Hash(x.check.topic)}, true)",
+		"topics.Hash(x.check.topic)}, false)",
+		"values: a late tombstone does not clear a delayed value",
+	},
+	{
+		"broker/retained_corrections.go",
+		"return b.eventRecovery.store.IsAnyNodeDown() &&",
+		"return !b.eventRecovery.store.IsAnyNodeDown() &&",
+		"values: a node that is behind takes a page back",
+	},
+	{
+		"broker/retained_corrections.go",
 		"return x.follower != nil || x.isRepair()",
 		"return (x.follower != nil && !x.last.isLive) || x.isRepair()",
 		"values: a subscriber keeps the value that has lost",

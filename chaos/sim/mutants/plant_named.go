@@ -53,6 +53,12 @@ var killingTestsByMutant = map[string]namedTest{
 	"a value that is retained during a subscribe is missed": {
 		"internal/cluster/integration", "TestValueRetainedWhileSubscribingArrives",
 	},
+	"values: a late tombstone does not clear a delayed value": {
+		"internal/cluster/integration", "TestLateTombstoneClearsADelayedValue",
+	},
+	"values: a node that is behind takes a page back": {
+		"internal/cluster/integration", "TestOlderValueIsCorrectedOnlyIfTheNewerOneIsLost",
+	},
 	"values: a correction goes back while the table lags": {
 		"internal/worker", "TestSubscriberEndsWithTheRetainedValue",
 	},

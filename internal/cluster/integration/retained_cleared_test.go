@@ -208,3 +208,56 @@ func TestMissingValueIsCheckedAtTheSubscriptionLimit(t *testing.T) {
 
 	page.expect("cleared")
 }
+
+// The page skips the older value of its next node, and lists the topic as missing.
+func TestOlderValueIsCorrectedOnlyIfTheNewerOneIsLost(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		endPartition func(w expiryWorld)
+		want         string
+	}{
+		"the partition heals": {func(w expiryWorld) { w.reconnect(0) }, "new"},
+		"the node crashes":    {func(w expiryWorld) { w.Kill(w.Nodes[0]) }, "old"},
+		"the node stays away": {func(w expiryWorld) { w.Advance(30 * time.Second) }, "old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newExpiryWorld(t, 0, nil, "a", "b", "c")
+			w.retain(1, "t.1", "old", "")
+			w.SetPartitioned(w.Nodes[0], true)
+			w.Advance(10 * time.Second)
+			w.retain(0, "t.1", "new", "")
+
+			page := w.openPage(1, "realm1")
+			page.expect("old")
+			page.reportMissing("t.1")
+			page.expect("")
+
+			test.endPartition(w)
+			w.Advance(10 * time.Second)
+			page.expect(test.want)
+		})
+	}
+}
+
+// After a partition, a queued event arrives from one node, and its tombstone later from another.
+func TestLateTombstoneClearsADelayedValue(t *testing.T) {
+	t.Parallel()
+	w := newExpiryWorld(t, 0, nil, "a", "b", "c")
+	page := w.openPage(2, "realm1")
+	a, b, c := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	w.SetPartitioned(c, true)
+	w.SetMember(c, a, false)
+	w.SetMember(c, b, false)
+	w.retain(0, "t.1", "on", "")
+	w.clear(0, "t.1")
+	w.clear(1, "t.1") // replaces the tombstone of node a
+	w.Advance(2 * time.Second)
+
+	w.SetPartitioned(b, true)
+	w.SetMember(c, a, true)
+	w.reconnect(2)
+	page.expect("on")
+
+	w.reconnect(1)
+	page.expect("cleared")
+}

@@ -14,7 +14,7 @@ interface Value {
   version: number;
   /** The session that has received it. */
   source: number;
-  /** The latest session that has sent a value of the topic, and that therefore reports its end. */
+  /** The latest session that has sent this value or a newer one, and that therefore reports its end. */
   confirmedBy: number;
   /** It came as a retained event, and the live events that it has overtaken are skipped. */
   hidesOlder: boolean;
@@ -58,11 +58,9 @@ export class DeliveredEvents {
     // The last value has lost a race, or was a premature testament.
     if (version >= last.version) return last.id !== id || (isNew && !!last.isFollowed);
 
-    // An older value can be the stored one, unless it was skipped for the last one. Within a session, the router
-    // knows the last value, and sends a correction if that has lost.
-    const isSameSession = last.source === source;
-    if (retained && isSameSession) return isNew && !!details.x_correction;
-    const wasSkipped = (last.hidesOlder && !retained) || (this.#newest && !isSameSession);
+    // The node may be behind. It sends a correction if the last value has lost, or is lost.
+    if (retained) return isNew && !!details.x_correction;
+    const wasSkipped = last.hidesOlder || (this.#newest && last.source !== source);
     return isNew && !(wasSkipped && last.version - version < versionsPerMinute);
   }
 
@@ -92,12 +90,16 @@ export class DeliveredEvents {
   }
 
   /** Records that the session `source` has sent an event, whether or not the listener needs it. */
-  confirmValue({topic, details: {_ver: version}}: api.Event, source: number): void {
+  confirmValue({topic, publication, details}: api.Event, source: number): void {
+    const {_ver: version, _original: id = publication}: Dict = details;
     const last = this.#values.get(topic);
-    if (last && version) last.confirmedBy = source;
+    if (!last || !version) return;
+
+    const isOlder = last.id !== id && version > unknownVersion && version < last.version;
+    if (!isOlder) last.confirmedBy = source;
   }
 
-  /** Returns the topics that have a value, but none from the session `source`. Other routers send no versions. */
+  /** Returns the topics whose value the session `source` has not confirmed. Other routers send no versions. */
   missingIn(source: number): string[] {
     return [...this.#values].flatMap(([topic, last]) =>
       last.id && last.version && last.confirmedBy !== source ? topic : [],

@@ -1,12 +1,16 @@
 package integration
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 )
 
 // slowStart is a cluster whose node b has just started, and needs many round trips for the tables
@@ -20,6 +24,8 @@ type slowStart struct {
 func newSlowStart(t *testing.T, subscriptionCount int) *slowStart {
 	w := &slowStart{resumeWorld: newResumeWorld(t, 2)}
 	w.Configure = func(c *simnode.Config) {
+		c.TopicHistories = histories(route.TopicLimits{Events: 10})
+		c.Ready = func() { w.isReady = c.Name == "b" }
 		c.Gossip = func(c *gossip.Config) {
 			c.FrameBytes = 1
 			c.LogOps = 128
@@ -30,7 +36,6 @@ func newSlowStart(t *testing.T, subscriptionCount int) *slowStart {
 	w.subscriber("a", strings.Fields(count(1, subscriptionCount))...)
 
 	w.Latency = 40 * time.Millisecond
-	w.Configure = func(c *simnode.Config) { c.Ready = func() { w.isReady = true } }
 	w.add("b")
 	return w
 }
@@ -80,4 +85,19 @@ func TestLongStartOfANodeCausesNoGapNotice(t *testing.T) {
 	w.session("b", 1).publish("t", 1)
 	w.Advance(time.Second)
 	sub.has("1")
+}
+
+func TestPastEventsAreCompleteDuringTheStartOfANode(t *testing.T) {
+	t.Parallel()
+	w := newSlowStart(t, 1500)
+	sub := w.subscriber("a")
+	id := sub.subscribe(room, true)
+
+	result := sub.await(sub.ask(wamp.Call, codec.Dict{}, wamp.ProcedureLast, []any{id, 5}))
+	if w.isReady {
+		t.Fatal("the node was ready before the result")
+	}
+	if result[0] != uint64(wamp.Result) || strings.Contains(fmt.Sprint(result), "complete") {
+		t.Errorf("the call returns %v, want a result without a notice", result)
+	}
 }

@@ -39,7 +39,7 @@ class Value:
     version: int
     # The session that has received it.
     source: int
-    # The latest session that has sent a value of the topic, and that therefore reports its end.
+    # The latest session that has sent this value or a newer one, and that therefore reports its end.
     confirmed_by: int
     # It came as a retained event, and the live events that it has overtaken are skipped.
     hides_older: bool
@@ -85,12 +85,10 @@ class DeliveredEvents:
         if version >= last.version:  # the last value has lost a race, or was a premature testament
             return last.id != _original_id(event) or (is_new and last.is_followed)
 
-        # An older value can be the stored one, unless it was skipped for the last one. Within a session, the router
-        # knows the last value, and sends a correction if that has lost.
-        is_same_session = last.source == source
-        if is_retained and is_same_session:
+        # The node may be behind. It sends a correction if the last value has lost, or is lost.
+        if is_retained:
             return is_new and bool(event.details.get("x_correction"))
-        was_skipped = (last.hides_older and not is_retained) or (self._newest and not is_same_session)
+        was_skipped = last.hides_older or (self._newest and last.source != source)
         return is_new and not (was_skipped and last.version - version < VERSIONS_PER_MINUTE)
 
     def add(self, event: Event, source: int, keep: bool) -> None:
@@ -115,12 +113,17 @@ class DeliveredEvents:
 
     def confirm_value(self, event: Event, source: int) -> None:
         """Records that the session `source` has sent an event, whether or not the listener needs it."""
+        version = _number(event, "_ver")
         last = self._values.get(event.topic)
-        if last is not None and _number(event, "_ver"):
+        if last is None or not version:
+            return
+
+        is_older = last.id != _original_id(event) and UNKNOWN_VERSION < version < last.version
+        if not is_older:
             last.confirmed_by = source
 
     def missing_in(self, source: int) -> list[str]:
-        """Returns the topics that have a value, but none from the session `source`. Other routers send no versions."""
+        """Returns the topics whose value the session `source` has not confirmed. Other routers send no versions."""
         return [uri for uri, last in self._values.items() if last.id and last.version and last.confirmed_by != source]
 
 
