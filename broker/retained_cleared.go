@@ -45,7 +45,7 @@ func (c *corrections) goneValuesFor(x *comparison, events *topics.TopicEvents) g
 
 	switch {
 	case last.id == unknownValue.id:
-		if c.values.missingValues.Get(subscriberTopic{x.key, topics.Hash(x.check.topic)}) {
+		if c.values.isMissing(x) {
 			return gone
 		}
 	case wasStored:
@@ -59,6 +59,11 @@ func (c *corrections) goneValuesFor(x *comparison, events *topics.TopicEvents) g
 		return gone
 	}
 	return goneValues{}
+}
+
+// isMissing reports whether a check's follower has had a value that the table lacked.
+func (v *retainedValues) isMissing(x *comparison) bool {
+	return v.missingValues.Get(subscriberTopic{x.key, topics.Hash(x.check.topic)})
 }
 
 // onMissing handles the option x_missing of a SUBSCRIBE for the subscription e.

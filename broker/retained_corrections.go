@@ -254,6 +254,7 @@ func (c *corrections) compare(x *comparison, events *topics.TopicEvents) bool {
 		}
 		if x.last.id == 0 {
 			x.last = unknownValue
+			x.last.isFromUnknownNode = x.stored != nil && c.values.isMissing(x)
 		}
 
 		// A replay can read an event just before its change is listed.

@@ -60,8 +60,8 @@ type lastValue struct {
 	isTestament   bool
 	mayBeRetry    bool // its version may be too high
 	isPartial     bool // a later handler of the subscription has got another value
-	// isFromUnknownNode is set if the client has only reported that its value is newer than the
-	// stored one.
+	// isFromUnknownNode is set if the worker knows only that the table has lacked the value, which
+	// may be newer than the stored one.
 	isFromUnknownNode bool
 }
 

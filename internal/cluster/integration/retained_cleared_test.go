@@ -261,3 +261,24 @@ func TestLateTombstoneClearsADelayedValue(t *testing.T) {
 	w.reconnect(1)
 	page.expect("cleared")
 }
+
+// The page's node lacks any value, and gets an older one before the page's own.
+func TestPartialHealTakesNoPageBack(t *testing.T) {
+	t.Parallel()
+	w := newExpiryWorld(t, 0, nil, "a", "b", "c")
+	a, b, c := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	w.SetPartitioned(c, true)
+	w.Advance(time.Minute)
+	w.retain(0, "t.1", "old", "")
+	w.SetPartitioned(b, true)
+	w.retain(1, "t.1", "new", "")
+
+	page := w.openPage(2, "realm1")
+	page.reportMissing("t.1")
+	w.SetMember(c, a, true)
+	w.reconnect(2)
+	page.expect("")
+
+	w.reconnect(1)
+	page.expect("new")
+}
