@@ -310,7 +310,13 @@ func (s *burstScene) isClusterHealthy() bool {
 }
 
 func (s *burstScene) isCollectorOwedAll() bool {
-	return s.isHealthy(s.site, s.site) && s.isHealthy(s.site, s.collector.conn.site)
+	// A fault between the collector's node and a third one can quarantine the sessions with rules,
+	// which then get no events from any other node.
+	c := s.collector.conn
+	mayBeWithheld := s.realm.hasAuthorizer && c.site != s.site && c.process != nil &&
+		c.process.mayHaveBeenQuarantined(s.startedAt, s.world.now)
+
+	return s.isHealthy(s.site, s.site) && s.isHealthy(s.site, c.site) && !mayBeWithheld
 }
 
 func (s *burstScene) fail(format string, args ...any) {
