@@ -146,9 +146,7 @@ func (l *line) observe(e transcriptEntry) {
 		c.observe(e.kind, m)
 	case e.kind == "disconnects":
 		delete(l.connections, e.connNumber)
-		for _, topic := range c.subscriptions {
-			l.run.removals[topic] = e.sinceStart
-		}
+		l.recordRemovals(c, e)
 		if c.hadGoodbye {
 			l.run.checker.SessionChanged(c.clientName)
 		} else {
@@ -156,6 +154,7 @@ func (l *line) observe(e transcriptEntry) {
 		}
 	case m.typeName() == "GOODBYE" && !c.hadGoodbye:
 		c.hadGoodbye = true
+		l.recordRemovals(c, e)
 		// The node's GOODBYE ends the session. The connection can stay open until after the next
 		// session's first events.
 		if e.kind == directionReceives {
@@ -183,6 +182,13 @@ func (l *line) observe(e transcriptEntry) {
 		c.observe(e.kind, m)
 	default:
 		c.observe(e.kind, m)
+	}
+}
+
+// recordRemovals notes the end of a connection's subscriptions.
+func (l *line) recordRemovals(c *lineConnection, e transcriptEntry) {
+	for _, topic := range c.subscriptions {
+		l.run.removals[topic] = e.sinceStart
 	}
 }
 
