@@ -262,8 +262,9 @@ func (s *Store) checkFeedTimeouts() {
 			s.retryFetch(f)
 		}
 
-		failingFor := s.now - max(f.failingSince, f.lastStartingAt)
-		if f.failingSince == 0 || f.failingTooLong || failingFor < unreachableSourceTimeout {
+		isStillStarting := f.lastStartingAt != 0 && s.now-f.lastStartingAt < unreachableSourceTimeout
+		if f.failingSince == 0 || f.failingTooLong || s.now-f.failingSince < unreachableSourceTimeout ||
+			isStillStarting {
 			continue
 		}
 

@@ -41,15 +41,15 @@ func newSlowStart(t *testing.T, subscriptionCount int) *slowStart {
 }
 
 // awaitReady returns as soon as node b would accept its first client.
-func (w *slowStart) awaitReady() {
-	w.T.Helper()
+func (s *slowStart) awaitReady() {
+	s.T.Helper()
 	for range 100_000 {
-		if w.isReady {
+		if s.isReady {
 			return
 		}
-		w.Advance(time.Millisecond)
+		s.Advance(time.Millisecond)
 	}
-	w.T.Fatal("the node does not become ready")
+	s.T.Fatal("the node does not become ready")
 }
 
 func TestSubscribeDoesNotWaitForTheStartOfANode(t *testing.T) {
