@@ -41,10 +41,16 @@ export class DeliveredEvents {
     return this.#values.has(topic);
   }
 
-  /** Reports whether the listener needs an event that the session `source` has received. */
+  /**
+   * Reports whether the listener needs an event that the session `source` has received. Unless the event is older, it
+   * also confirms the listener's value.
+   */
   lacksEvent({topic, publication, details}: api.Event, source: number): boolean {
     const {_ver: version, _original: id = publication, _cleared: cleared, retained}: Dict = details;
     const last = this.#values.get(topic);
+
+    const isOlder = last && last.id !== id && version > unknownVersion && version < last.version;
+    if (last && version && !isOlder) last.confirmedBy = source;
 
     if (cleared) return last ? !!last.id && (last.version <= version || last.id === id) : this.#hasForgotten;
     if (last?.id === 0 && details.x_correction) return true;
@@ -87,16 +93,6 @@ export class DeliveredEvents {
   /** Starts with the value of an earlier subscription. Its id is left out, so that it can be delivered again. */
   continueFrom(event: api.Event): void {
     this.add({...event, publication: -1, details: {...event.details, _original: -1}}, 0);
-  }
-
-  /** Records that the session `source` has sent an event, whether or not the listener needs it. */
-  confirmValue({topic, publication, details}: api.Event, source: number): void {
-    const {_ver: version, _original: id = publication}: Dict = details;
-    const last = this.#values.get(topic);
-    if (!last || !version) return;
-
-    const isOlder = last.id !== id && version > unknownVersion && version < last.version;
-    if (!isOlder) last.confirmedBy = source;
   }
 
   /** Returns the topics whose value the session `source` has not confirmed. Other routers send no versions. */
