@@ -213,6 +213,15 @@ func (r *storageRun) presumedCrashes(x *historyRead) int {
 	})
 }
 
+// failedDepartures returns the number of nodes that have given up their handover. Their peers stop
+// waiting for them before their processes end.
+func (r *storageRun) failedDepartures() int {
+	return r.countHosts(func(h *storageHost) bool {
+		return !r.isDurable && h.process != nil && !h.process.hasExited &&
+			h.process.simNode.Cluster().HandoverError() != nil
+	})
+}
+
 // mayBeLostAmidFaults reports whether the ordinary faults allow a complete read to lack an event.
 func (r *storageRun) mayBeLostAmidFaults(e *historyEvent, x *historyRead) bool {
 	losses := r.faults[0].losses
@@ -223,7 +232,7 @@ func (r *storageRun) mayBeLostAmidFaults(e *historyEvent, x *historyRead) bool {
 	mayHaveOneCopy := slices.ContainsFunc(r.world.faultJournal.incidents, func(f *faultIncident) bool {
 		return f.overlaps(e.firstSentAt-int64(replicaRepairTime), e.ackedAt)
 	})
-	crashes := losses.processes + r.presumedCrashes(x)
+	crashes := losses.processes + r.presumedCrashes(x) + r.failedDepartures()
 	mayLackOneNode := crashes > 0 || (r.forgetAfter > 0 && r.faults[0].safeAt == never)
 	return r.exceedsOneLoss(false) || crashes > 1 || (mayHaveOneCopy && mayLackOneNode)
 }
