@@ -193,7 +193,7 @@
 //     late event after a newer one.
 //   - Such a subscription misses a retry if the first attempt preceded it, and a later event from
 //     the same session of the publisher has reached its node. The retry then counts as a duplicate.
-//     The same applies if a one-way partition has kept the subscription from the node of the first
+//     The same applies if a partition has kept the subscription from the node of the first
 //     attempt, or if a link's window has overflowed and lost that attempt.
 //
 // # Acknowledgements without a copy
