@@ -129,6 +129,13 @@ func (s *horizonScene) banUser() {
 	t := s.issueToken()
 	w.advanceRandomTime(time.Second, 2*time.Second)
 
+	// A restarted node can be ready before membership has introduced it to every peer.
+	s.await("the nodes do not reach each other", func() bool {
+		return !slices.ContainsFunc(w.sites, func(a *site) bool {
+			return slices.ContainsFunc(w.sites, func(b *site) bool { return a != b && !a.process.canReach(b.process) })
+		})
+	})
+
 	var reply []any
 	c := w.connectJSON(pickRandom(w.random, w.sites), tokenRealm)
 	c.request(func(m []any) { reply = m }, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRevokeUser, t.user)
