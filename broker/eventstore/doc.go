@@ -202,7 +202,8 @@
 // 3.5 s on a LAN. If its links keep failing too soon to copy anything, it does so within 10 s,
 // until one link has been stable for 5 s. A single failure of each link has the same effect if a
 // publication has already waited for 2 s. So has a recent stall of the node or of a peer, after
-// which links wait longer for a silent peer (transport/link/stall.go).
+// which links wait longer for a silent peer (transport/link/stall.go). A path that begins to drop
+// large packets adds the time until its link fails (transport/link/trial.go).
 //
 // # Further gap notices
 //

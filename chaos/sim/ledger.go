@@ -65,6 +65,9 @@ type ledger struct {
 	// linksUnstableSince reports whether repeated short partitions, or faults of distant peers,
 	// have left a node without a stable link since the given time. It may be nil.
 	linksUnstableSince func(node int, since int64) bool
+	// blackHoleBeganSince reports whether a path from a node has begun to drop large packets since
+	// the given time. It is nil if linksUnstableSince is.
+	blackHoleBeganSince func(node int, since int64) bool
 	// resumeGrace is how long events are kept for a disconnected client.
 	resumeGrace int64
 	// deadNodePurgeTime is how long the nodes may take to drop a dead node's routing table entries.
