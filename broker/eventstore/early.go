@@ -14,8 +14,9 @@ import (
 //
 // Positions omit an early subscription, because its start is not known yet. If the connection
 // breaks, the client lists the subscription in its resume call all the same. The next node then
-// starts it anew, skips the events that the client has seen, and reports no_start. The publisher
-// sequences stay in the position even if it lists no subscription, because a retry may follow.
+// starts it anew, skips the events that the client has seen, and reports no_start. If that node is
+// behind a source, it skips the source's events until the source responds. The publisher sequences
+// stay in the position even if it lists no subscription, because a retry may follow.
 
 // AddEarlySubscription delivers the events of a subscription that arrive before AddSubscription.
 func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
@@ -62,6 +63,18 @@ func (r *SessionReader) IsEarly(id uint64) bool {
 func (r *SessionReader) hasSequencesOfEarlyEvents() bool {
 	isStartingAnew := r.resume != nil && len(r.resume.idsMissingFromPosition) > 0
 	return (r.earlySubscriptionCount > 0 || isStartingAnew) && len(r.onceSequences.handles) > 0
+}
+
+// mayHaveUnreportedEarlyEvents reports whether the client may have events of a subscription that
+// the resume starts anew, although neither a cursor nor a reported id covers them. A client reports
+// only the events since its last position, even if that position has no cursors.
+func (r *SessionReader) mayHaveUnreportedEarlyEvents(id uint64) bool {
+	if r.resume == nil || r.resume.resumedSubscriptionCount > 0 {
+		return false
+	}
+
+	_, isStartingAnew := slices.BinarySearch(r.resume.idsMissingFromPosition, id)
+	return isStartingAnew
 }
 
 // endEarlyPeriod makes an early subscription a regular one.

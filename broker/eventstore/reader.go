@@ -366,7 +366,8 @@ func (r *SessionReader) skipEarlierEvents(c *sourceCursor, id uint64) {
 	// Any response since the resume has advanced the feed past the events that the client got in
 	// earlier sessions.
 	feedMayLag := !f.hasConfirmed(r.oldestUsableTicket) && !f.sourceHasShutDown
-	if feedMayLag && c.createdByResume && r.receivedEvents.unmatchedCount > 0 {
+	mayHaveEvents := r.receivedEvents.unmatchedCount > 0 || r.mayHaveUnreportedEarlyEvents(id)
+	if feedMayLag && c.createdByResume && mayHaveEvents {
 		c.setSkipUpTo(id, skipUntilSourceResponds)
 	}
 }

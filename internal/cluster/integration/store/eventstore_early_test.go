@@ -141,6 +141,38 @@ func TestRetryIsNotRepeatedIfAllSubscriptionsWereEarly(t *testing.T) {
 	sub.has("1 2", "no_start job")
 }
 
+// Neither the position nor the client's report shows the event, and the next node has yet to get it.
+func TestEarlyEventIsNotRepeatedByANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub := w.subscriber("a")
+	list := sub.subscribe("list", true)
+	pub := w.session("b", 0)
+	w.Hold("c", "a")
+	w.Hold("b", "c")
+	sub.subscribeEarly("job")
+	pub.emit("job", 1, 0)
+	sub.has("1")
+
+	sub.ask(wamp.Unsubscribe, list)
+	sub.topics = []string{"job"}
+	w.Advance(300 * time.Millisecond)
+	if len(sub.seen) != 0 {
+		t.Fatal("the client has no position from after the event")
+	}
+
+	sub.close()
+	w.Hold("a", "c")
+	sub.connect("c")
+	w.Release("c", "a")
+	w.Release("a", "c")
+	w.Release("b", "c")
+	w.Advance(time.Second)
+	pub.publish("job", 2)
+
+	sub.has("1 2", "no_start job", "no_start b job")
+}
+
 // The subscription has the id of an ended one, which the client's last position lists.
 func TestEarlySubscriptionDoesNotResumeAnEndedOne(t *testing.T) {
 	t.Parallel()
