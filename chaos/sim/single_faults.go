@@ -21,6 +21,9 @@ type singleFault struct {
 	// leavesLatePeer is set if a peer was late at safeAt, as after three outages in quick
 	// succession. Under auto and drop, the notices then continue for lateVerdictTime.
 	leavesLatePeer bool
+	// redialsUntil is when the connections that peers have dialed during a stall have arrived. Each
+	// can interrupt a link that works again.
+	redialsUntil int64
 	// losses is set if this entry stands for all ordinary faults of a swarm run.
 	losses *lossCount
 
@@ -164,6 +167,7 @@ func (r *storageRun) stall(h *storageHost) {
 	h.process.setPaused(true)
 	r.checkUnsafeFor(r.randomFaultDuration())
 	h.process.setPaused(false)
+	r.currentFault().redialsUntil = r.world.now + int64(time.Second)
 
 	for _, e := range r.currentFault().stalledEvents {
 		e.lastSentAt = r.world.now // the node receives it only now
