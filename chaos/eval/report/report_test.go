@@ -84,6 +84,9 @@ func TestPage(t *testing.T) {
 	files := filesOf(t, results(t)...)
 
 	page := regexp.MustCompile(`base64,[^"]*`).ReplaceAllString(string(files[pageFile]), "")
+	// The reason of an invalid run can quote a URL. In the text of a cell, that loads nothing.
+	page = regexp.MustCompile(`&#34;http://127\.0\.0\.1:\d+/readyz&#34;`).ReplaceAllString(page, "")
+
 	for _, bad := range []string{"http:", "https:", "<script", `src="/`, "ZgotmplZ", "@import", "url(", "NaN", "Inf"} {
 		if strings.Contains(page, bad) {
 			t.Errorf("the page has %q", bad)
