@@ -26,6 +26,19 @@ func (s *subscriber) subscribeEarly(topic string, options ...codec.DictEntry) ui
 	return request
 }
 
+// unsubscribeAndAwaitPosition ends a subscription, and waits for the position that this causes. The
+// client then no longer reports its earlier events as seen.
+func (s *subscriber) unsubscribeAndAwaitPosition(id uint64, remainingTopics ...string) {
+	s.w.T.Helper()
+	s.ask(wamp.Unsubscribe, id)
+	s.topics = remainingTopics
+
+	s.w.Advance(300 * time.Millisecond)
+	if len(s.seen) != 0 {
+		s.w.T.Fatal("the client has no position from after the event")
+	}
+}
+
 func (s *subscriber) isConfirmed(request uint64) bool { return len(s.response(request)) == 3 }
 
 func TestEarlyEventsKeepTheirPlaceBesideAFrozenNode(t *testing.T) {
@@ -125,13 +138,7 @@ func TestRetryIsNotRepeatedIfAllSubscriptionsWereEarly(t *testing.T) {
 	pub.emit("job", 1, 0)
 	sub.has("1")
 
-	sub.ask(wamp.Unsubscribe, list)
-	sub.topics = []string{"job"}
-	w.Advance(300 * time.Millisecond)
-	if len(sub.seen) != 0 {
-		t.Fatal("the client has no position from after the event")
-	}
-
+	sub.unsubscribeAndAwaitPosition(list, "job")
 	sub.close()
 	w.Release("c", "a")
 	sub.connect("c")
@@ -154,13 +161,7 @@ func TestEarlyEventIsNotRepeatedByANodeThatIsBehind(t *testing.T) {
 	pub.emit("job", 1, 0)
 	sub.has("1")
 
-	sub.ask(wamp.Unsubscribe, list)
-	sub.topics = []string{"job"}
-	w.Advance(300 * time.Millisecond)
-	if len(sub.seen) != 0 {
-		t.Fatal("the client has no position from after the event")
-	}
-
+	sub.unsubscribeAndAwaitPosition(list, "job")
 	sub.close()
 	w.Hold("a", "c")
 	sub.connect("c")
