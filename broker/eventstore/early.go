@@ -69,6 +69,7 @@ func (r *SessionReader) hasSequencesOfEarlyEvents() bool {
 // the resume starts anew, although neither a cursor nor a reported id covers them. A client reports
 // only the events since its last position, even if that position has no cursors.
 func (r *SessionReader) mayHaveUnreportedEarlyEvents(id uint64) bool {
+	// With a resumed subscription, the position's cursors are restored, and cover the early events.
 	if r.resume == nil || r.resume.resumedSubscriptionCount > 0 {
 		return false
 	}

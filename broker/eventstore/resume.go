@@ -48,7 +48,7 @@ type resumeProgress struct {
 	awaitsNewSubscriptions        bool // the host has not yet added the subscriptions that the position lacks
 	resumedSubscriptionCount      int  // the number of resumed subscriptions
 	replayedEventCount            uint64
-	idsMissingFromPosition        []uint64 // the subscriptions that the client has listed but its position lacks
+	idsMissingFromPosition        []uint64 // the subscriptions that the client has listed but its position lacks, sorted
 	lostEvents, sourceUnreachable bool
 }
 
