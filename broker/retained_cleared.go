@@ -103,7 +103,7 @@ func (v *retainedValues) onMissing(slot uint32, e *topics.Entry, uris [][]byte) 
 func (v *retainedValues) onStoredValueSkipped(slot uint32, k subscriberKey, topic string) {
 	// The HTTP bridge lists all values of a client, and skips none.
 	sessions := &v.broker.core.Sessions
-	if sessions.BySlot[slot].WAMPRoles.SubscriberFeatures&wamp.FeatureStoredValue == 0 {
+	if sessions.OfBridge.Has(slot) {
 		return
 	}
 

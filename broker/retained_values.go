@@ -44,8 +44,8 @@ type follower struct {
 	// several handlers then, and passes a replay only to the latest one.
 	isShared  bool
 	knowsMark bool // the client has sent x_corrections, so it passes corrections to all handlers
-	// wantsStored is set if the client has also announced x_stored_value, or is the HTTP bridge. It
-	// then gets its own values and cleared events.
+	// wantsStored is set if the client has also announced x_stored_value. It then gets its own
+	// values and cleared events.
 	wantsStored bool
 }
 
@@ -206,10 +206,9 @@ func (v *retainedValues) follow(q *session.WaitingRequest, id uint64, added bool
 	}
 
 	if q.WantsCorrections && !f.knowsMark {
-		sessions := &v.broker.core.Sessions
-		features := sessions.BySlot[q.Slot].WAMPRoles.SubscriberFeatures
+		features := v.broker.core.Sessions.BySlot[q.Slot].WAMPRoles.SubscriberFeatures
 		f.knowsMark = true
-		f.wantsStored = features&wamp.FeatureStoredValue != 0 || sessions.OfBridge.Has(q.Slot)
+		f.wantsStored = features&wamp.FeatureStoredValue != 0
 		v.versionReaderCounts[id]++
 	}
 }

@@ -183,3 +183,36 @@ func TestPatternLosesValuesThatAreCleared(t *testing.T) {
 		}
 	}
 }
+
+func TestResumeRepeatsNoValue(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		query string
+		want  []int
+	}{
+		{"topic=app.state.1&topic=app.state.2", []int{1, 2, 9}},
+		{"topic=app.state.&match=prefix", []int{1, 2, 3, 9}},
+	} {
+		n := startCluster(t, 1, "").Nodes[0]
+		backend := connectBackend(t, n)
+		for _, i := range upTo(3) {
+			options := &client.PublishOptions{Acknowledge: true, Retain: true}
+			if _, err := backend.Publish(t.Context(), fmt.Sprint("app.state.", i), client.Args(i), options); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		a := newEventSource(t, c.query+"&get_retained=true").connect(n.Client).awaitValue(2)
+		e2e.Publish(t, backend, "app.state.2", 9)
+		a.awaitValue(9).connect(n.Client)
+
+		// A cleared event takes as long as a correction, so it follows those that the resume causes.
+		if _, err := backend.Call(t.Context(), "kleeblatt.retained.clear", client.Args("app.state.2"), nil); err != nil {
+			t.Fatal(err)
+		}
+		a.await("message", `"cleared":true`)
+
+		a.events = a.events[:len(a.events)-1]
+		a.expectExactly("", c.want...)
+	}
+}
