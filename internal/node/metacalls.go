@@ -70,9 +70,10 @@ func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
 }
 
 // performAfterNearPeers postpones a call that reads a replicated list, until that list has the
-// changes that the near peers have confirmed. It returns false if the call should not wait.
+// changes that this node and its near peers have confirmed. It returns false if the call should not
+// wait.
 func (m *metaCalls) performAfterNearPeers(caller metaCaller, q *route.Query) (isWaiting bool) {
-	if !m.mayRequestPeers(q) || !m.node.metaAPI.ReadsListsOfPeers(q) {
+	if !m.node.metaAPI.ReadsListsOfPeers(q) {
 		return false
 	}
 	if !m.nearPeersPool.Take(caller.chargedTo, 1) {

@@ -195,21 +195,40 @@ func TestMemberListHasJoinsAndLeavesOfAnotherNode(t *testing.T) {
 }
 
 func TestMemberListHasLeaveThatAWorkerHasNotPassedOn(t *testing.T) {
-	w := newListWorld(t, nearLatency, nil, "a", "b")
-	reader, _ := w.login(0)
-	member, _ := w.login(1)
-	subscriptionID := w.join(member)
-	w.Advance(time.Second)
+	t.Parallel()
+	for _, c := range []struct {
+		name       string
+		nodes      []string
+		readerNode int
+	}{
+		{"another node", []string{"a", "b"}, 1},
+		{"the same node", []string{"a", "b"}, 0},
+		{"the only node", []string{"a"}, 0},
+	} {
+		for kind, request := range map[string]string{"call": listMembersCall, "join": joinLobby} {
+			t.Run(c.name+", "+kind, func(t *testing.T) {
+				w := newListWorld(t, nearLatency, nil, c.nodes...)
+				member, _ := w.login(0)
+				reader, _ := w.HelloOn(w.Nodes[c.readerNode].Loops[0], "realm1")
+				subscriptionID := w.join(member)
+				w.Advance(time.Second)
 
-	// The member's loop responds, but does not finish its iteration until something wakes it.
-	member.Loop.Handler.Received(member.Conn, fmt.Appendf(nil, `[34,2,%s]`, subscriptionID))
-	if got := member.Take(); !strings.Contains(got, "[35,2]") {
-		t.Fatalf("the member got %s, want UNSUBSCRIBED", got)
-	}
-	got, _ := w.call(reader, listMembersCall)
+				// The member's loop responds, but does not finish its iteration until something wakes
+				// it.
+				member.Loop.Handler.Received(member.Conn, fmt.Appendf(nil, `[34,2,%s]`, subscriptionID))
+				if got := member.Take(); !strings.Contains(got, "[35,2]") {
+					t.Fatalf("the member got %s, want UNSUBSCRIBED", got)
+				}
 
-	if countMembers(got) != 0 {
-		t.Errorf("after the leave, got %s, want no member", got)
+				marker, want := "[50,1,", 0
+				if request == joinLobby {
+					marker, want = `"members"`, 1
+				}
+				if got, _ := w.await(reader, marker, request); countMembers(got) != want {
+					t.Errorf("after the leave, got %s, want %d members", got, want)
+				}
+			})
+		}
 	}
 }
 

@@ -45,7 +45,11 @@ func NewTenantWorld(t testing.TB, limits func(node string, l *config.Limits), na
 // Hello connects to the second worker of a node, and returns the client and the response to its
 // HELLO.
 func (w *TenantWorld) Hello(node int, realm string) (*Tenant, string) {
-	l := w.Nodes[node].Loops[1]
+	return w.HelloOn(w.Nodes[node].Loops[1], realm)
+}
+
+// HelloOn is Hello for any worker.
+func (w *TenantWorld) HelloOn(l *Loop, realm string) (*Tenant, string) {
 	if w.Clients[l] == nil {
 		w.Clients[l] = map[transport.ConnID]*Tenant{}
 		l.OnSend = func(to transport.ConnID, body []byte) {
