@@ -197,7 +197,12 @@ func TestResumeRepeatsNoValue(t *testing.T) {
 		backend := connectBackend(t, n)
 		for _, i := range upTo(3) {
 			options := &client.PublishOptions{Acknowledge: true, Retain: true}
-			if _, err := backend.Publish(t.Context(), fmt.Sprint("app.state.", i), client.Args(i), options); err != nil {
+			if _, err := backend.Publish(
+				t.Context(),
+				fmt.Sprint("app.state.", i),
+				client.Args(i),
+				options,
+			); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -207,7 +212,12 @@ func TestResumeRepeatsNoValue(t *testing.T) {
 		a.awaitValue(9).connect(n.Client)
 
 		// A cleared event takes as long as a correction, so it follows those that the resume causes.
-		if _, err := backend.Call(t.Context(), "kleeblatt.retained.clear", client.Args("app.state.2"), nil); err != nil {
+		if _, err := backend.Call(
+			t.Context(),
+			"kleeblatt.retained.clear",
+			client.Args("app.state.2"),
+			nil,
+		); err != nil {
 			t.Fatal(err)
 		}
 		a.await("message", `"cleared":true`)
