@@ -119,8 +119,7 @@
 // recalls the others as far as the replay buffers of reachable nodes have them (recall.go). Release
 // 0.12 restores at most maxListedSequences. The other sequences share maxSeenEntriesInPosition with
 // the seen events that a replay has not reached. A retry in a missing sequence can arrive twice or
-// out of order. A position without subscriptions has no cursors, so a node that first hears of a
-// source after the resume can repeat that source's early events.
+// out of order.
 //
 // A position holds the cursors, the sequences and the floors (position.go). It travels on the same
 // connection as the events, so it is never ahead of what the client has, and the reported ids

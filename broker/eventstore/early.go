@@ -16,7 +16,8 @@ import (
 // breaks, the client lists the subscription in its resume call all the same. The next node then
 // starts it anew, skips the events that the client has seen, and reports no_start. If that node is
 // behind a source, it skips the source's events until the source responds. The publisher sequences
-// stay in the position even if it lists no subscription, because a retry may follow.
+// and the sources stay in the position even if it lists no subscription, because a retry may
+// follow, and the next node may not know every source.
 
 // AddEarlySubscription delivers the events of a subscription that arrive before AddSubscription.
 func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
@@ -58,16 +59,34 @@ func (r *SessionReader) IsEarly(id uint64) bool {
 	return ok && r.subscriptions[i].isEarly
 }
 
-// hasSequencesOfEarlyEvents reports whether the reader has publisher sequences, and subscriptions
-// that positions omit: early ones, or those that its resume is starting anew.
-func (r *SessionReader) hasSequencesOfEarlyEvents() bool {
-	isStartingAnew := r.resume != nil && len(r.resume.idsMissingFromPosition) > 0
-	return (r.earlySubscriptionCount > 0 || isStartingAnew) && len(r.onceSequences.handles) > 0
+// hasOmittedSubscriptions reports whether the reader has subscriptions that positions omit: early
+// ones, or those that its resume is starting anew.
+func (r *SessionReader) hasOmittedSubscriptions() bool {
+	return r.earlySubscriptionCount > 0 || (r.resume != nil && len(r.resume.idsMissingFromPosition) > 0)
+}
+
+// restoreFromEarlyPosition restores what a position without a resumed subscription shows of the
+// early events.
+func (r *SessionReader) restoreFromEarlyPosition(p *Position) {
+	s := r.store
+	r.restoreFloors(p)
+	r.onceSequences.restore(p, s)
+
+	// The reader would read a node that it hears of later from the beginning.
+	for _, c := range p.cursors {
+		if s.nodesByID[c.Node] == nil {
+			c.createdByResume = true
+			r.restoreCursor(c, s.now)
+		}
+	}
+	if len(r.unknownNodeCursors) > 0 {
+		s.scheduleReaderCheck(r, s.now+membershipPropagationTime)
+	}
 }
 
 // mayHaveUnreportedEarlyEvents reports whether the client may have events of a subscription that
 // the resume starts anew, although neither a cursor nor a reported id covers them. A client reports
-// only the events since its last position, even if that position has no cursors.
+// only the events since its last position, even if that position lists no subscription.
 func (r *SessionReader) mayHaveUnreportedEarlyEvents(id uint64) bool {
 	// With a resumed subscription, the position's cursors are restored, and cover the early events.
 	if r.resume == nil || r.resume.resumedSubscriptionCount > 0 {

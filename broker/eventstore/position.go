@@ -20,8 +20,9 @@ import (
 //
 // The entries are those of skipUpTo, and those of earlyUpTo with earlyEntryBit in their ids.
 //
-// A position without subscriptions has no incarnations, and has the rest only after early events
-// (early.go). Release 0.12 refuses such a rest, and the client then resumes without a position.
+// A position without subscriptions ends after their count, unless it omits early ones (early.go).
+// It then has the rest, with the incarnations last. Release 0.12 refuses such a rest, and the
+// client then resumes without a position.
 //
 // Clients store positions across upgrades of the router, so a later format needs a new version.
 const positionFormatVersion = 1
@@ -85,11 +86,14 @@ func (r *SessionReader) encodePosition() []byte {
 			e.writeID(sub.id)
 		}
 	}
-	if startedCount > 0 {
+
+	switch {
+	case startedCount > 0:
 		r.appendCursors(e)
-	}
-	if startedCount > 0 || r.hasSequencesOfEarlyEvents() {
 		r.appendOnceSequences(e)
+	case r.hasOmittedSubscriptions():
+		r.appendOnceSequences(e)
+		r.appendCursors(e)
 	}
 
 	return s.signer.encodeToken(purposePositionToken, r.signatureScope, e.buf)
@@ -214,6 +218,9 @@ func parsePosition(now int64, body []byte) (*Position, error) {
 	if len(p.subscriptionIDs) > 0 || len(d.unread) > 0 {
 		p.readSequences(&d, now)
 		p.attachSkippedRanges()
+	}
+	if len(p.subscriptionIDs) == 0 && len(d.unread) > 0 {
+		p.readCursors(&d, now)
 	}
 
 	if d.hasFailed || len(d.unread) > 0 {

@@ -257,7 +257,11 @@ func (r *SessionReader) reopenSource(f *sourceFeed, at uint64) {
 // startReadingNode starts to fetch the events of all sources on the node o. Each source is read
 // from the cursor in the client's position or, without one, from its first publication.
 func (r *SessionReader) startReadingNode(o *sourceNode) {
-	if len(r.subscriptions) == 0 || (o.Ended && r.store.now-o.EndedAt > nodeRecordRetention/2) {
+	if len(r.subscriptions) == 0 {
+		r.dropCursorsOfUnknownNode(o.ID)
+		return
+	}
+	if o.Ended && r.store.now-o.EndedAt > nodeRecordRetention/2 {
 		return
 	}
 
@@ -279,6 +283,17 @@ func (r *SessionReader) startReadingNode(o *sourceNode) {
 	}
 
 	r.schedulePosition(positionCoalesceDelay)
+}
+
+// dropCursorsOfUnknownNode is called when a node becomes known before the reader has a
+// subscription. The first one then starts at the node's feeds.
+func (r *SessionReader) dropCursorsOfUnknownNode(id uint64) {
+	r.unknownNodeCursors = slices.DeleteFunc(r.unknownNodeCursors, func(c *sourceCursor) bool {
+		if c.Node == id {
+			r.dropCursor(c)
+		}
+		return c.Node == id
+	})
 }
 
 func (r *SessionReader) appendSubscription(id, key uint64) {
@@ -352,7 +367,7 @@ func (r *SessionReader) beginDelivery(id, key uint64) {
 	}
 
 	for _, c := range r.unknownNodeCursors {
-		if r.receivedEvents.unmatchedCount > 0 {
+		if r.mayHaveEventsBeyondCursors(id) {
 			c.setSkipUpTo(id, skipUntilSourceResponds)
 		}
 	}
@@ -366,10 +381,15 @@ func (r *SessionReader) skipEarlierEvents(c *sourceCursor, id uint64) {
 	// Any response since the resume has advanced the feed past the events that the client got in
 	// earlier sessions.
 	feedMayLag := !f.hasConfirmed(r.oldestUsableTicket) && !f.sourceHasShutDown
-	mayHaveEvents := r.receivedEvents.unmatchedCount > 0 || r.mayHaveUnreportedEarlyEvents(id)
-	if feedMayLag && c.createdByResume && mayHaveEvents {
+	if feedMayLag && c.createdByResume && r.mayHaveEventsBeyondCursors(id) {
 		c.setSkipUpTo(id, skipUntilSourceResponds)
 	}
+}
+
+// mayHaveEventsBeyondCursors reports whether the client may have events from an earlier session
+// that the cursors have yet to reach.
+func (r *SessionReader) mayHaveEventsBeyondCursors(id uint64) bool {
+	return r.receivedEvents.unmatchedCount > 0 || r.mayHaveUnreportedEarlyEvents(id)
 }
 
 // RemoveSubscription ends a subscription.

@@ -133,9 +133,7 @@ func (s *Store) Resume(now int64, call *Resume) (r *SessionReader, fresh []Resum
 	if len(r.subscriptions) > 0 {
 		r.restoreFromPosition(p)
 	} else if len(r.resume.idsMissingFromPosition) > 0 {
-		// The position omits early subscriptions, but its sequences include their events.
-		r.restoreFloors(p)
-		r.onceSequences.restore(p, s)
+		r.restoreFromEarlyPosition(p)
 	}
 
 	if len(r.pendingGapNotices) > 0 || positionOutdated {

@@ -174,6 +174,44 @@ func TestEarlyEventIsNotRepeatedByANodeThatIsBehind(t *testing.T) {
 	sub.has("1 2", "no_start job", "no_start b job")
 }
 
+// The next node has not heard of the event's source.
+func TestEarlyEventIsNotRepeatedFromAnUnknownNode(t *testing.T) {
+	t.Parallel()
+	for _, resumesTwice := range []bool{false, true} {
+		w := newResumeWorld(t, 1, "a", "c")
+		sub := w.subscriber("a")
+		list := sub.subscribe("list", true)
+		w.Hold("a", "c")
+		b := w.Start("b", 1)
+		introduceTo := func(name string) {
+			w.SetMember(b, w.node(name), true)
+			w.SetMember(w.node(name), b, true)
+		}
+		introduceTo("a")
+		w.Advance(200 * time.Millisecond)
+
+		pub := w.session("b", 0)
+		sub.subscribeEarly("job")
+		pub.emit("job", 1, 0)
+		sub.has("1")
+		sub.unsubscribeAndAwaitPosition(list, "job")
+
+		sub.close()
+		sub.connect("c")
+		if resumesTwice {
+			sub.close()
+			sub.connect("a")
+		}
+
+		w.Release("a", "c")
+		introduceTo("c")
+		w.Advance(5 * time.Second)
+		pub.publish("job", 2)
+
+		sub.has("1 2", "no_start job", "unreachable job")
+	}
+}
+
 // The subscription has the id of an ended one, which the client's last position lists.
 func TestEarlySubscriptionDoesNotResumeAnEndedOne(t *testing.T) {
 	t.Parallel()
