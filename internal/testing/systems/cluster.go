@@ -1,7 +1,6 @@
 package systems
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -24,10 +23,7 @@ import (
 const (
 	// Node ports lie below Linux's ephemeral range, so that no client can take
 	// the port of a node while it is down.
-	portFirst, portLast = 21000, 31000
-	// portStride spreads the starting ports by PID, so that programs that search
-	// for free ports at the same time do not collide.
-	portStride = 6 * NodesMax
+	portLast = 31000
 	// readyPoll is the interval between readiness checks, and readyAsk is the
 	// timeout of one check.
 	readyPoll = 20 * time.Millisecond
@@ -48,6 +44,8 @@ type Cluster struct {
 	mu      sync.Mutex // guards the fields below
 	nodes   []*process
 	stopped bool
+	// reservedPorts are those of package portblock, which Stop releases.
+	reservedPorts []int
 }
 
 // process is the state of one node across restarts.
@@ -122,7 +120,7 @@ func StartIn(net Net, s *System, n int, dir string) (*Cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	next := cmp.Or(s.FirstPort, portFirst+os.Getpid()*portStride%(portLast-portFirst)/2)
+	next := s.FirstPort
 	for i := range n {
 		if err := c.place(i, n, dir, &next); err != nil {
 			return c, err
@@ -149,7 +147,7 @@ func (c *Cluster) place(i, n int, dir string, next *int) (err error) {
 		return err
 	}
 	for _, port := range []*int{&p.port, &p.gossip, &p.link, &p.admin, &p.status, &p.log} {
-		*port, err = freePort(next)
+		*port, err = c.takePort(next)
 		if err != nil {
 			return err
 		}
@@ -176,6 +174,20 @@ func (c *Cluster) place(i, n int, dir string, next *int) (err error) {
 	return nil
 }
 
+// takePort returns a port for a node. Without System.FirstPort it reserves the port, because
+// clusters that start together would otherwise find the same ones free.
+func (c *Cluster) takePort(next *int) (int, error) {
+	if c.System.FirstPort != 0 {
+		return freePort(next)
+	}
+
+	port, err := portblock.Take()
+	if err == nil {
+		c.reservedPorts = append(c.reservedPorts, port)
+	}
+	return port, err
+}
+
 // freePort returns the first port from *next on that is free for both TCP and
 // UDP, and advances *next past it.
 func freePort(next *int) (int, error) {
@@ -185,7 +197,7 @@ func freePort(next *int) (int, error) {
 			return *next - 1, nil
 		}
 	}
-	return 0, fmt.Errorf("there is no free port from %d to %d", portFirst, portLast)
+	return 0, fmt.Errorf("there is no free port below %d", portLast)
 }
 
 // Restart starts node i, which must not be running.
@@ -297,13 +309,20 @@ func (c *Cluster) Crashed() int {
 func (c *Cluster) Stop() {
 	c.mu.Lock()
 	c.stopped = true
+	ports := c.reservedPorts
+	c.reservedPorts = nil
 	c.mu.Unlock()
+
 	c.endAll(syscall.SIGTERM)
 	c.closeLines()
 	for _, p := range c.nodes {
 		p.log.Close()
 	}
 	c.web.CloseIdleConnections()
+
+	for _, port := range ports {
+		portblock.Release(port)
+	}
 }
 
 // Pause sends SIGSTOP to the process group of node i.

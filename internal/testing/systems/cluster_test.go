@@ -186,3 +186,15 @@ func TestNotReady(t *testing.T) {
 		t.Errorf("Ready on an exited node: %v", err)
 	}
 }
+
+// A node that is down, or has yet to listen, leaves its ports unused.
+func TestClustersHaveDistinctPorts(t *testing.T) {
+	first := startReady(t, helperSystem(t), 1)
+	first.End(0, syscall.SIGKILL, time.Minute)
+
+	second := startReady(t, helperSystem(t), 1)
+
+	if first.URLs[0] == second.URLs[0] {
+		t.Errorf("both clusters have the URL %s", first.URLs[0])
+	}
+}

@@ -34,7 +34,7 @@ type Config struct {
 	Nodes     int
 	Dir       string            // for the nodes' directories and logs
 	Net       Net               // nil: loopback
-	FirstPort int               // 0: derived from the process id
+	FirstPort int               // 0: the ports are reserved
 	Settings  string            // the text of SettingsFile; "": no such file
 	Files     map[string]string // further files in each node's directory
 	Flags     []string

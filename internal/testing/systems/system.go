@@ -81,8 +81,7 @@ type System struct {
 	// proxies are started.
 	Apart time.Duration `yaml:"-"`
 
-	// FirstPort is where the search for free ports starts; 0: at a port derived from the process
-	// id.
+	// FirstPort is where the search for free ports starts; 0: the ports are reserved.
 	FirstPort int `yaml:"-"`
 
 	path string         // the resolved path of Program
