@@ -79,7 +79,9 @@ func (w *World) starve(p *process, lasts func() bool) {
 // the node would be unreachable and not slow.
 func (w *World) redialTime() time.Duration {
 	hops := time.Duration(8)
-	if w.plan.has(withIdleLinks) { // all paths are long, so a relay can replace a new direct connection
+
+	// If all paths are long, a relay can replace a new direct connection.
+	if w.params.minPacketDelay > time.Millisecond {
 		hops *= 2
 	}
 	return hops * (w.params.maxPacketDelay + w.params.packetJitter)
