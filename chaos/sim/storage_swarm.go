@@ -234,7 +234,15 @@ func (r *storageRun) mayBeLostAmidFaults(e *historyEvent, x *historyRead) bool {
 	})
 	crashes := losses.processes + r.presumedCrashes(x) + r.failedDepartures()
 	mayLackOneNode := crashes > 0 || (r.forgetAfter > 0 && r.faults[0].safeAt == never)
-	return r.exceedsOneLoss(false) || crashes > 1 || (mayHaveOneCopy && mayLackOneNode)
+	return r.exceedsOneLoss(false) || crashes > 1 || (mayHaveOneCopy && mayLackOneNode) || r.isClusterEnding()
+}
+
+// isClusterEnding reports whether all nodes are shutting down without a disk, and one of them no
+// longer responds. It has had no successor, so its copies have ended with it.
+func (r *storageRun) isClusterEnding() bool {
+	staying := r.countHosts(func(h *storageHost) bool { return h.isRunning() && !h.process.isShuttingDown })
+	exiting := r.countHosts(func(h *storageHost) bool { return !h.isRunning() || h.process.isExiting })
+	return !r.isDurable && staying == 0 && exiting > 0
 }
 
 func (sf *storageFeature) fillRandomDisk(f *faultInjector) string {
