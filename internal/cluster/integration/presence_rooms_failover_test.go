@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/gossip"
 	"kleeblatt/internal/auth/revocation"
 	"kleeblatt/internal/cluster/revocations"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/worker"
 )
 
@@ -72,6 +74,21 @@ func TestRoomUserDoesNotReturnWithHerOldNode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A snapshot of a node's set shows that a membership has ended, but not how.
+func TestLeaveReachesANodeThatGetsASnapshot(t *testing.T) {
+	w := newRoomWorld(t, nil)
+	w.Configure = func(c *simnode.Config) {
+		c.Gossip = func(c *gossip.Config) { c.LogOps = 1 }
+	}
+	w.start("a", "b")
+	w.Advance(roomGrace)
+	ann, bob := w.pair(1)
+
+	bob.leave()
+
+	ann.sees(time.Second, "-bob")
 }
 
 // listsUser reports whether kleeblatt.user.list on a node has a user.

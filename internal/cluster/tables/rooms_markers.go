@@ -99,7 +99,10 @@ func (l *leaveMarkers) wakeAt() int64 {
 // dropWithLeaveMarker drops a membership whose client has left for good. For a local session, it
 // also queues a leave marker if the client has joined before, or a peer may miss the leave.
 func (rs *Rooms) dropWithLeaveMarker(r *room, m *membership, now int64) {
-	if m.isLocal && m.ClientTokenHash != "" && (m.JoinCount > 1 || rs.host.AnyPeerUnreachable()) {
+	// A reachable peer ends a grace period by itself, but misses a leave if it catches up through a
+	// snapshot of this node's set.
+	peerMayMissEnd := !m.isInGracePeriod() || rs.host.AnyPeerUnreachable()
+	if m.isLocal && m.ClientTokenHash != "" && (m.JoinCount > 1 || peerMayMissEnd) {
 		marker := wire.Member{
 			Realm:           m.Realm,
 			Topic:           m.Topic,
