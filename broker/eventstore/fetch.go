@@ -31,13 +31,14 @@ func (s *Store) enqueueCursor(c *sourceCursor) {
 }
 
 // delayFetch schedules a fetch for a cursor that cannot make progress now.
-func (s *Store) delayFetch(c *sourceCursor) {
+func (s *Store) delayFetch(c *sourceCursor) { s.delayFetchUntil(c, s.now+retryDelay) }
+
+// delayFetchUntil is like delayFetch. The fetch is earlier if another cursor of the feed needs that.
+func (s *Store) delayFetchUntil(c *sourceCursor, at int64) {
 	f := c.sourceFeed
 	c.isQueued = true
 	f.delayedCursors = append(f.delayedCursors, c)
-	if f.retryAt == 0 {
-		f.retryAt = s.now + retryDelay
-	}
+	f.retryAt = machine.EarlierDeadline(f.retryAt, at)
 
 	s.scheduleFeed(f)
 }

@@ -105,8 +105,9 @@ const (
 	// also the maximum age of a position.
 	nodeRecordRetention = 10 * minute
 
-	retryDelay             = 50 * millisecond // the pause after a fetch that made no progress
-	alternatingReplayDelay = 5 * millisecond  // the pause while the replays of several sources take turns
+	retryDelay             = 50 * millisecond  // the pause after a fetch that made no progress
+	alternatingReplayDelay = 5 * millisecond   // the pause while the replays of several sources take turns
+	lostSourceRetryDelay   = 400 * millisecond // the pause while a replay waits for a source that no replica serves
 	// how long a fetch waits for its response; only a safety net, because links retransmit
 	fetchTimeout        = 10 * second
 	replicaQueryTimeout = 2 * second

@@ -19,6 +19,7 @@ import (
 type dependencyWait struct {
 	cursorAtWaitStart           uint64
 	waitingSince, lastCheckedAt int64
+	nextCheckAt                 int64 // 0 unless only the return of the source's node can end the wait early
 }
 
 // replayWait describes a publication at which a replay has stopped.
@@ -141,12 +142,27 @@ func (r *SessionReader) checkDependency(d wire.OnceSequenceDependency) (reached,
 	}
 	w.lastCheckedAt = s.now
 
+	// The replicas have had time to respond, so frequent fetches would only repeat the same pages.
+	w.nextCheckAt = 0
+	if f != nil && !f.node.Up && !isReplaying && s.now-f.failingSince > replicaQueryTimeout {
+		w.nextCheckAt = min(s.now+lostSourceRetryDelay, w.waitingSince+onceDependencyTimeout)
+	}
+
 	if isReplaying || s.now-w.waitingSince < onceDependencyTimeout {
 		return false, true
 	}
 
 	s.stats.DependencyTimeouts++
 	return false, false
+}
+
+// nextDependencyCheckAt returns when a replay that waits for a predecessor should fetch again.
+func (r *SessionReader) nextDependencyCheckAt() int64 {
+	at := r.store.now + retryDelay
+	for _, w := range r.onceSequences.blockingSources {
+		at = max(at, w.nextCheckAt)
+	}
+	return at
 }
 
 // awaitsOtherReplays reports whether the replay of another source may still deliver an unnamed

@@ -538,7 +538,7 @@ func (r *SessionReader) applyFetchResponse(
 			return
 		}
 		if waits {
-			s.delayFetch(c)
+			s.delayFetchUntil(c, r.nextDependencyCheckAt())
 			if c.publicationNumber > startedAt {
 				r.hurryAlternatingReplays(c)
 			}

@@ -321,6 +321,30 @@ func TestSkippedRangeStaysSkippedAfterResume(t *testing.T) {
 	sub.has("7 11", "out_of_order a t")
 }
 
+func TestWaitForALostPredecessorRepeatsFewPages(t *testing.T) {
+	t.Parallel()
+	const eventBytes = 20 << 10
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub := w.subscriber("b", "t")
+	pub := &oncePublisher{w: w}
+	pub.connect("a")
+	pub.publish("t", 1)
+	w.Isolated["a"] = true
+	pub.publish("t", 2)
+	w.Advance(3 * time.Second)
+
+	link := w.node("c").Cluster().Peer("b").Link()
+	before := link.Stats().BytesOut
+	pub.connect("c")
+	pub.emit("t", 3, eventBytes)
+	w.Advance(2100 * time.Millisecond)
+
+	sub.has("1 3")
+	if copies := (link.Stats().BytesOut - before) / eventBytes; copies > 10 {
+		t.Errorf("the event has crossed the link %d times, want at most 10", copies)
+	}
+}
+
 func TestFlushWaitsForEveryNode(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 2, "a", "b", "c")
