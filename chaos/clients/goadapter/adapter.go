@@ -40,6 +40,7 @@ type command struct {
 	Message   string
 	Final     bool
 	Apply     bool
+	Relay     *command
 
 	Handle string
 	From   uint64

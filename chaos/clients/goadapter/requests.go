@@ -108,6 +108,9 @@ func (s *session) subscribe(ctx context.Context, c *command) (fields, error) {
 		event["cleared"] = e.Cleared
 		event["past"] = e.Past
 		s.emitEvent(c.ID, "event", event)
+		if c.Relay != nil {
+			s.relayEvent(c.ID, *c.Relay, e)
+		}
 	})
 	if err != nil {
 		return nil, err
@@ -116,6 +119,25 @@ func (s *session) subscribe(ctx context.Context, c *command) (fields, error) {
 		return subscription.Unsubscribe(s.ctx)
 	}}, "unsubscribe")
 	return fields{"more": subscription.More()}, nil
+}
+
+// relayEvent publishes or calls from inside a handler, with the arguments of its event.
+func (s *session) relayEvent(id int, relay command, e *client.Event) {
+	relay.Args, _ = exportPayload(e.Values)["args"].([]any)
+
+	var err error
+	if relay.Procedure != "" {
+		options := &client.CallOptions{Idempotent: relay.Options.Idempotent}
+		_, err = s.client.Call(s.ctx, relay.Procedure, options, importPayload(&relay)...)
+	} else {
+		err = s.publish(&relay)
+	}
+
+	outcome := exportPayload(e.Values)
+	if err != nil {
+		outcome["error"] = describeError(err)
+	}
+	s.emitEvent(id, "relayed", outcome)
 }
 
 func (s *session) call(c *command) task {

@@ -103,7 +103,7 @@ func exportBytes(encoded string) fields {
 	if err != nil || !bytes.Equal(b, clientsuite.SampleBytes(len(b))) {
 		return fields{"$bytes": -1}
 	}
-	return fields{"$bytes": len(b)}
+	return fields{"$bytes": float64(len(b))} // the type that importValue reads
 }
 
 const signedOutURI = "kleeblatt.error.signed_out"

@@ -195,6 +195,16 @@ function append(state, {args}) {
   return [...state, args[0]];
 }
 
+/** Publishes or calls from inside a handler. @param {number} id @param {Command} relay @param {unknown[]} args @param {any} session */
+async function relayEvent(id, {topic, procedure, options}, args, session) {
+  try {
+    await (procedure ? session.call(procedure, args, camelCase(options)) : session.publish(topic, args, camelCase(options)));
+    emit(id, "relayed", {args});
+  } catch (e) {
+    emit(id, "relayed", {args, error: describeError(e)});
+  }
+}
+
 /** Each operation gets the command and the object that it is for. @type {Record<string, (command: Command, on: any) => unknown>} */
 const operations = {
   async connect({id, urls, realm, serializer, wait, background, auth, timers = {}, ...command}) {
@@ -220,9 +230,11 @@ const operations = {
     await published;
   },
 
-  async subscribe({id, topic, options}, session) {
-    const onevent = (/** @type {import("../kleeblatt.js").Event} */ {details, ...event}) =>
+  async subscribe({id, topic, options, relay}, session) {
+    const onevent = (/** @type {import("../kleeblatt.js").Event} */ {details, ...event}) => {
       emit(id, "event", {...event, cleared: !!event.cleared, retained: !!details.retained, past: !!details.past});
+      return relay && relayEvent(id, relay, event.args, session);
+    };
     const ongap = (/** @type {object} */ gap) => emit(id, "gap", gap);
     const subscription = await session.subscribe(topic, onevent, {...camelCase(options), ongap, signal: cancelSignal(id)});
     keep(id, subscription);

@@ -211,10 +211,25 @@ async def do_publish(command: Command, session: kleeblatt.Session) -> None:
     await published
 
 
+async def relay_event(command: Command, session: kleeblatt.Session, event: kleeblatt.Event) -> None:
+    """Publishes or calls from inside a handler."""
+    relay = command["relay"]
+    try:
+        if "procedure" in relay:
+            await session.call(relay["procedure"], *event.args, **options_of(relay))
+        else:
+            await session.publish(relay["topic"], *event.args, **options_of(relay))
+        emit(command, "relayed", args=event.args)
+    except kleeblatt.WampError as error:
+        emit(command, "relayed", args=event.args, error={"uri": error.uri, "message": str(error)})
+
+
 async def do_subscribe(command: Command, session: kleeblatt.Session) -> dict[str, Any]:
     async def on_event(event: kleeblatt.Event) -> None:
         flags = {name: bool(event.details.get(name)) for name in ("retained", "past")}
         emit(command, "event", topic=event.topic, args=event.args, kwargs=event.kwargs, cleared=event.cleared, **flags)
+        if "relay" in command:
+            await relay_event(command, session, event)
 
     async def on_gap(gap: kleeblatt.Gap) -> None:
         emit(command, "gap", reason=gap.reason, complete=gap.complete)
