@@ -47,13 +47,14 @@
 // (route.NextVersion) shows which value is newer, but not whether an older event is still in
 // transit, or whether the tables will ever store a newer one. A round of confirmations therefore
 // precedes each correction (retained_corrections.go).
-// A kept follower takes its last values to its next session, in its position and its list of seen
-// events (retained_resume.go). A follower with x_stored_value also gets its own publications as
-// corrections, and a cleared event if nothing is stored (retained_cleared.go). An outbox never
-// drops a value without the worker's knowledge (retained_overflow.go).
+// A follower with x_stored_value also gets its own publications as corrections, and a cleared event
+// if nothing is stored (retained_cleared.go). An outbox never drops a value without the worker's
+// knowledge (retained_overflow.go).
 //
-// A client that reconnects to a node that is behind skips the older stored value, and lists the
-// topic in x_missing. The check then waits for all nodes, at most for maxWaitForDownNodes.
+// A worker knows only the values of the current session. After a reconnect, the client requests the
+// retained events again, and compares their versions with those of its values. If the node is
+// behind, the client skips the older stored value, and lists the topic in x_missing. The check then
+// waits for all nodes, at most for maxWaitForDownNodes.
 //
 // A follower whose SUBSCRIBE has created the subscription skips the live events that are older than
 // its retained one (retained_replay.go). The router drops no other event for its version, because a
@@ -66,8 +67,6 @@
 //   - A follower changes its session, and its last value has an unknown version, because a node
 //     before release 0.12 has stored it. The client discards the stored event if it has had that
 //     before.
-//   - A position exceeds maxContestedPerPosition, or its space for values, and the resume
-//     has no gap.
 //   - A follower publishes with exclude_me while another value is on its way to it. The worker
 //     gets the same input if the client has received that value first, and has then replaced it. A
 //     correction would repeat the client's own value in that case, and WAMP has no acknowledgement
@@ -77,9 +76,8 @@
 //   - The topic is never quiet for quietPeriod, or its check exceeds the budget.
 //   - The stored event is deleted or has expired, and the follower lacks x_stored_value.
 //
-// A correction can repeat a value if the client's next node cannot know that it has that value:
-// the connection has ended before the position that follows a correction or an own value, or the
-// value has reached that node's table only after the resume.
+// A correction can repeat a value that the client has got in an earlier session, if that value has
+// reached the node's table only after the resume.
 //
 // # Presence
 //

@@ -3,6 +3,7 @@ package integration
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,10 +20,12 @@ type resumingPage struct {
 	subscription string
 	position     string // as JSON
 	seen         []string
+	version      uint64 // of its value
 }
 
 var (
 	anyEventPattern   = regexp.MustCompile(`(?m)^\[36,(\d+),(\d+),(\{.*\}),\[("[^"]*").*$`)
+	versionPattern    = regexp.MustCompile(`"_ver":(\d+)`)
 	subscribedPattern = regexp.MustCompile(`\[33,2,(\d+)\]`)
 )
 
@@ -44,9 +47,13 @@ func (p *resumingPage) resume(node int) {
 	p.Send(fmt.Appendf(nil, `[48,3,{},"kleeblatt.session.resume",[%s,[%s],[%s]]]`,
 		p.position, strings.Join(p.seen, ","), p.subscription))
 	w.Advance(5 * time.Second)
+
+	p.Send(fmt.Appendf(nil, `[32,5,{"get_retained":true,"match":%q},"switch"]`, p.match))
+	w.Advance(time.Second)
 }
 
-// take tracks the position as a client does, and returns the new events of the subscription.
+// take tracks the position and the version as a client does, and returns the events of the
+// subscription that a handler would get.
 func (p *resumingPage) take() string {
 	var events []string
 	for _, m := range anyEventPattern.FindAllStringSubmatch(p.Take(), -1) {
@@ -56,8 +63,15 @@ func (p *resumingPage) take() string {
 			continue
 		}
 
+		isRetained := strings.Contains(m[3], `"retained":true`)
+		version, _ := strconv.ParseUint(versionPattern.FindStringSubmatch(m[3])[1], 10, 64)
+		if isRetained && !strings.Contains(m[3], "x_correction") && version <= p.version {
+			continue
+		}
+
+		p.version = version
 		events = append(events, m[0])
-		if !strings.Contains(m[3], `"retained":true`) {
+		if !isRetained {
 			p.seen = append(p.seen, fmt.Sprintf("[%s,%s]", m[1], m[2]))
 		}
 	}
@@ -101,7 +115,7 @@ func TestResumedSubscriberEndsWithTheRetainedValue(t *testing.T) {
 		"b a 0":                "b a",
 		"a position b 0":       "a b",
 		"a b position 0":       "a b",
-		"a own wait 0":         "a",
+		"a own wait 0":         "a own*",
 	} {
 		for _, match := range []string{"exact", "prefix"} {
 			t.Run(steps+" "+match, func(t *testing.T) {
@@ -135,8 +149,8 @@ func TestResumedSubscriberEndsWithTheRetainedValue(t *testing.T) {
 	}
 }
 
-// A value from an unreachable node may be newer than the stored one, also after a resume.
-func TestResumedCorrectionWaitsForTheNodeOfTheValue(t *testing.T) {
+// The versions show that the page's value has lost, so the node that it came from is not needed.
+func TestResumedSubscriberGetsTheWinnerWithoutTheNodeOfItsValue(t *testing.T) {
 	t.Parallel()
 	w := newValueWorld(t, `{}`)
 	page := w.newResumingPage(1, "exact")
@@ -148,11 +162,11 @@ func TestResumedCorrectionWaitsForTheNodeOfTheValue(t *testing.T) {
 	w.SetPartitioned(w.Nodes[0], true)
 	page.resume(1)
 	w.Advance(15 * time.Second)
-	w.expectValues(page.take(), "")
+	w.expectValues(page.take(), "won*")
 
 	w.SetPartitioned(w.Nodes[0], false)
 	w.Advance(time.Minute)
-	w.expectValues(page.take(), "won*")
+	w.expectValues(page.take(), "")
 }
 
 // The page has had the winning value when it resumes on a node that is cut off, and gets that

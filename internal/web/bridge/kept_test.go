@@ -303,8 +303,10 @@ func TestResumedStreamLosesOnlyAValueThatIsGone(t *testing.T) {
 
 		next := openScripted(t, parameters, first.lastID)
 		next.resume(`"p1"`)
+		next.expectRequest("get_retained")
 		next.expectRequest(`"x_missing":["a"]`)
-		next.send(cleared(19), `[33,4,2]`)
+		next.send(`[33,4,2]`, cleared(19), `[33,5,2]`)
+		next.expectRequest(`{},"a"`)
 		next.expectEvents("")
 
 		next.send(cleared(20))
