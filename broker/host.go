@@ -14,6 +14,8 @@ import (
 type Host interface {
 	// CloseForShutdown ends a session because the node is shutting down.
 	CloseForShutdown(slot uint32)
+	// ReplyToGoodbye sends the reply that DelayGoodbyeReply has delayed.
+	ReplyToGoodbye(slot uint32)
 	// AdvanceInbox handles the queued messages of a session now, until one has to wait.
 	AdvanceInbox(slot uint32)
 	// Suspend makes a session's later messages wait. resume reports whether the session is still

@@ -20,6 +20,8 @@ func (h host) TerminateSession(slot uint32, next session.State) {
 
 func (h host) CloseForShutdown(slot uint32) { h.worker.closeForShutdown(slot) }
 
+func (h host) ReplyToGoodbye(slot uint32) { h.worker.replyToGoodbye(slot) }
+
 func (h host) WakeInbox(slot uint32) { h.worker.inboxes.wake(slot) }
 
 func (h host) AdvanceInbox(slot uint32) { h.worker.inboxes.advance(slot) }

@@ -285,9 +285,9 @@ func (w *Worker) admitSession(
 // closes it at the same moment.
 const clientCloseTimeout = time.Second
 
-// onGoodbye replies to the client's GOODBYE (CLS-01). It lets the client close the connection
-// first, unless the node is draining. The reply waits for the near peers if it ends registrations.
-// It also takes over the waits of the session's acknowledgements, which have to precede it.
+// onGoodbye ends a session at the client's GOODBYE (CLS-01). The reply follows the session's
+// acknowledgements, and takes over their waits for near peers. It also waits for those peers if it
+// ends registrations.
 func (w *Worker) onGoodbye(slot uint32) {
 	s := &w.core.Sessions.BySlot[slot]
 	id := s.ID
@@ -301,13 +301,23 @@ func (w *Worker) onGoodbye(slot uint32) {
 		return
 	}
 
+	isDelayed := w.broker.DelayGoodbyeReply(slot)
 	w.core.SetEndReason(session.End{Cause: session.EndClientGoodbye, Reason: string(w.core.CurrentInput.Message.URI)})
-	w.core.SendGoodbye(slot, wamp.CloseGoodbyeAndOut, session.StateClosing)
+	w.terminateSession(slot, session.StateClosing)
 	if c := w.cleanupQueue.newestOf(id); c != nil && awaitsPeers {
 		w.core.Near.Responses.HoldForCleanup(conn, func() bool { return len(c.unregisterOps) == 0 })
 	}
 
-	e := session.Effect{Kind: session.FxClose, Conn: conn, N: int64(clientCloseTimeout)}
+	if !isDelayed {
+		w.replyToGoodbye(slot)
+	}
+}
+
+// replyToGoodbye lets the client close the connection first, unless the node is draining.
+func (w *Worker) replyToGoodbye(slot uint32) {
+	w.core.SendGoodbye(slot, wamp.CloseGoodbyeAndOut, session.StateClosing)
+
+	e := session.Effect{Kind: session.FxClose, Conn: w.core.Sessions.Receivers[slot].Conn, N: int64(clientCloseTimeout)}
 	if w.core.Shutdown.IsDraining {
 		e.N = 0
 	}
@@ -327,6 +337,7 @@ func (w *Worker) drainAllSessionsNow() {
 	w.broker.SendReadyAcks()
 
 	w.core.Shutdown.IsDraining = true
+	w.broker.EndGoodbyeDelays()
 	for slot := range w.core.Sessions.BySlot {
 		if s := w.core.Sessions.BySlot[slot].State; s == session.StateOpening || s == session.StateOpen {
 			w.closeForShutdown(uint32(slot))

@@ -28,6 +28,7 @@ func (w *Worker) terminateSession(slot uint32, next session.State) {
 	s.OrderFlags = 0
 	if previous != session.StateOpen {
 		w.logins.removeLogin(slot)
+		w.broker.DropAcks(slot)
 		return
 	}
 
