@@ -49,6 +49,12 @@ func (b *budgetShare) isExceeded(usedBytes int) bool {
 	return usedBytes > b.shareBytes && (b.node == nil || int64(usedBytes) > borrowFactor*b.freeBytes(usedBytes))
 }
 
+// hasCapacityFor reports whether the store could hold a frame if the node buffered nothing else.
+func (b *budgetShare) hasCapacityFor(frameBytes int) bool {
+	mayBorrow := b.node != nil && frameBytes <= b.nodeBytes/(borrowFactor+1)*borrowFactor
+	return frameBytes <= maxFrameBytes && (frameBytes <= b.shareBytes || mayBorrow)
+}
+
 // freeBytes returns the unused part of the node's budget, which is negative if the node holds too
 // much.
 func (b *budgetShare) freeBytes(usedBytes int) int64 {
@@ -95,7 +101,7 @@ func (s *Store) scheduleShrinking() {
 // bounded number of records.
 func (s *Store) shrink() {
 	for i := 0; i < maxExpirationsPerTick && s.budget.isExceeded(s.bufferedBytes()); i++ {
-		s.evictOne(nil)
+		s.evictOne()
 	}
 
 	s.chargeNode()

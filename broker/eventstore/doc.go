@@ -11,10 +11,10 @@
 // # Model
 //
 // Every worker is a source: it numbers its publications, and stores those of kept subscriptions in
-// replay buffers (log.go). Two other nodes hold replicas (replicate.go, window.go), in other zones
-// if possible (replicas.go). A Reader tracks how far one session has read each source. For each
-// source, the Reader is either live and gets the frames as they arrive, or it has a cursor and
-// fetches pages (batches of buffered events) until it reaches the source's head (its latest
+// replay buffers (log.go). Two other nodes hold replicas (replicate.go, window.go, large.go), in
+// other zones if possible (replicas.go). A Reader tracks how far one session has read each source.
+// For each source, the Reader is either live and gets the frames as they arrive, or it has a cursor
+// and fetches pages (batches of buffered events) until it reaches the source's head (its latest
 // number). Subscribing, resuming and recovering lost frames all use this one operation.
 //
 //	            source worker                            subscriber's worker
@@ -209,6 +209,8 @@
 //
 //   - Every crash causes a notice, because the peers cannot know what the node accepted last.
 //     Faults that overlap can cause any notice.
+//   - A crash causes evicted for a large event whose parts no replica has received yet. The source
+//     has not acknowledged that event, unless the replica runs release 0.13 (large.go).
 //   - Peers confirm a crash when the node's address refuses a connection. If a node of another
 //     cluster takes the address first, the notice is unreachable instead of crashed.
 //   - With two nodes, the events of a stopped node remain only on its peer. If that peer crashes

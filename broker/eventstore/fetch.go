@@ -276,11 +276,11 @@ func (s *Store) applyPageSlice(f *sourceFeed, p *fetchResponsePage, budget Posit
 		c := q.cursors[0]
 		requested := q.subscriptions[0]
 		result := &p.cursorResults[0]
-		if deliveries > 0 && deliveries+len(result.recordIndexes) > cmp.Or(s.config.StepLimit, maxSliceDeliveries) {
+		if deliveries > 0 && deliveries+p.deliveriesOf(result) > cmp.Or(s.config.StepLimit, maxSliceDeliveries) {
 			return
 		}
 
-		deliveries += len(result.recordIndexes)
+		deliveries += p.deliveriesOf(result)
 		q.cursors = q.cursors[1:]
 		q.subscriptions = q.subscriptions[1:]
 		p.cursorResults = p.cursorResults[1:]

@@ -29,7 +29,7 @@ func TestLogAgainstAList(t *testing.T) {
 				e := event{l.latestNumber, someKeys.Draw(t, "keys")}
 				all = append(all, e)
 				l.append(timedPublicationNumber{l.latestNumber, now},
-					make([]byte, rapid.SampledFrom([]int{1, 300, MaxEventBytes + 1}).Draw(t, "size")), e.keys, 1000)
+					make([]byte, rapid.SampledFrom([]int{1, 300, maxSmallFrameBytes + 1}).Draw(t, "size")), e.keys)
 			},
 			"age": func(t *rapid.T) {
 				now += rapid.SampledFrom([]int64{second, maxRecordAge, maxEmptyBufferAge}).Draw(t, "time")
@@ -38,6 +38,11 @@ func TestLogAgainstAList(t *testing.T) {
 			"evict": func(t *rapid.T) {
 				if l.usedMemoryBytes > 0 {
 					l.evictOldest()
+				}
+			},
+			"trim": func(t *rapid.T) {
+				if b := l.buffersBySubscriptionKey[someKeys.Draw(t, "keys")[0]]; b != nil && len(b.records) > 0 {
+					l.evictUpTo(b, b.records[0].timedPublicationNumber)
 				}
 			},
 			"": func(t *rapid.T) {
@@ -77,7 +82,7 @@ func TestLogAgainstAList(t *testing.T) {
 				}
 				for _, x := range l.realmMemoryShares.list {
 					uncharged -= x.usedAmount
-					unlisted -= len(x.items.buffers)
+					unlisted -= len(x.items)
 				}
 				if uncharged != 0 || unlisted != 0 {
 					t.Fatalf("the shares lack %d bytes and %d buffers", uncharged, unlisted)
@@ -87,19 +92,24 @@ func TestLogAgainstAList(t *testing.T) {
 	})
 }
 
-// A log whose buffers are full reuses the memory of the records that it evicts, and still holds the
-// right frames.
-func TestFullLogDoesNotAllocate(t *testing.T) {
-	l := newLog(wire.Source{}, new(bufferShares))
+// A log reuses the memory of the records that it evicts, and still holds the right frames.
+func TestSteadyLogDoesNotAllocate(t *testing.T) {
+	t.Run("full budget", func(t *testing.T) { checkSteadyLog(t, 60_000, 0) })
+	t.Run("expiring records", func(t *testing.T) { checkSteadyLog(t, DefaultMaxBytes, 100*millisecond) })
+}
+
+func checkSteadyLog(t *testing.T, budget int, interval int64) {
+	s := newTestNode(1, budget).store
+	l := s.ownLog
 	frame := make([]byte, 200)
 	appendEvents := func() {
 		for range 1000 {
-			l.latestNumber++
-			binary.BigEndian.PutUint64(frame, l.latestNumber)
-			l.append(timedPublicationNumber{number: l.latestNumber}, frame, []uint64{l.latestNumber % 3}, 20_000)
+			binary.BigEndian.PutUint64(frame, s.NextPublicationNumber())
+			s.BufferPublication(s.now+interval, frame, []uint64{l.latestNumber % 3})
 		}
 	}
 	appendEvents()
+
 	if n := testing.AllocsPerRun(100, appendEvents); n != 0 {
 		t.Errorf("1,000 events take %v allocations", n)
 	}

@@ -35,6 +35,9 @@ const (
 	msgReturnBudget // asks the other workers of the same node to return borrowed memory; never sent on a link
 
 	msgFetchWhileStarting // is like msgFetchRefused, on a node that does not serve clients yet
+
+	msgPart    // sends a replica a part of a large frame
+	msgPartAck // the response to msgPart
 )
 
 // A message is a forward frame of kind wire.EventStoreMessage:
@@ -185,6 +188,15 @@ func (d *messageDecoder) readUint() uint64 {
 	}
 	d.unread = d.unread[size:]
 	return n
+}
+
+// readTrailingUint reads a number with which only newer releases end a message. It returns 0 if
+// there is none.
+func (d *messageDecoder) readTrailingUint() uint64 {
+	if len(d.unread) == 0 {
+		return 0
+	}
+	return d.readUint()
 }
 
 // readUintUpTo reads a number that must not exceed limit.

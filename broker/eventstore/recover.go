@@ -26,6 +26,11 @@ type replicaQuery struct {
 	// longestReplicaIsFinal is true if the longest replica has the whole log of a source that shut
 	// down gracefully.
 	longestReplicaIsFinal bool
+
+	// latestLargeNode has the complete large frame with the highest number, latestLargeNumber.
+	// latestLargeOfLongest is that number at the longest replica.
+	latestLargeNode                         *sourceNode
+	latestLargeNumber, latestLargeOfLongest uint64
 }
 
 // isComplete reports whether the longest replica has every event that the source acknowledged
@@ -68,7 +73,7 @@ func (s *Store) recoverFromReplicas(f *sourceFeed) (wakeAt int64) {
 	}
 
 	if cursors := s.takeCursorsForFetch(f, s.shouldFetchFromReplica); len(cursors) > 0 {
-		s.sendFetchRequest(f, v.longestReplicaNode, cursors)
+		s.sendFetchRequest(f, v.replicaToFetchFrom(cursors), cursors)
 		return 0
 	}
 
@@ -192,6 +197,7 @@ func (s *Store) onReplicaQuery(from Address, d *messageDecoder) {
 	e.writeUint(c.latestNumber)
 	e.writeFlags(c.sourceHasShutDown)
 	e.writeIDs(c.replicasContainedInCopy)
+	e.writeUint(c.latestLargeNumber)
 	s.sendEncodedMessage(from.Slot, s.requestLane())
 }
 
@@ -202,6 +208,7 @@ func (s *Store) onReplicaQueryResponse(node uint64, d *messageDecoder) {
 	sealed := false
 	d.readFlags(&sealed)
 	includedReplicas := d.readIDs()
+	latestLarge := d.readTrailingUint()
 
 	if d.hasFailed || f == nil || f.pendingQuery == nil || f.pendingQuery.requestSerial != serial {
 		return
@@ -217,6 +224,11 @@ func (s *Store) onReplicaQueryResponse(node uint64, d *messageDecoder) {
 		v.longestReplicaNode = v.awaitedNodes[i]
 		v.longestReplicaLatestNumber = head
 		v.longestReplicaIsFinal = sealed
+		v.latestLargeOfLongest = latestLarge
+	}
+	if latestLarge > v.latestLargeNumber {
+		v.latestLargeNode = v.awaitedNodes[i]
+		v.latestLargeNumber = latestLarge
 	}
 
 	v.awaitedNodes = slices.Delete(v.awaitedNodes, i, i+1)

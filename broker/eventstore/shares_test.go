@@ -43,6 +43,32 @@ func TestFloodEvictsOnlyItsOwnRealm(t *testing.T) {
 	}
 }
 
+// The busy topic has filled the budget and stopped, so no write points to its buffer.
+func TestQuietTopicsEvictFromAnIdleBusyOne(t *testing.T) {
+	const budget, busy, quietTopics = 4 << 20, 1 << 40, 5000
+	s := newTestNode(1, budget).store
+	publish := func(key uint64) {
+		s.NextPublicationNumber()
+		s.BufferPublication(second, make([]byte, 100), []uint64{key})
+	}
+
+	for s.bufferedBytes() < budget*3/4 {
+		publish(busy)
+	}
+	for key := range uint64(2 * quietTopics) {
+		publish(key % quietTopics)
+	}
+
+	if s.Stats().Trimmed == 0 {
+		t.Fatal("the budget was never full")
+	}
+	for key := range uint64(quietTopics) {
+		if lost := s.ownLog.lostUpTo(key); lost.number != 0 {
+			t.Fatalf("quiet topic %d has lost its events up to %d, want no loss", key, lost.number)
+		}
+	}
+}
+
 // The topics of a crashed node are all kept for the whole time, and charged until they lapse.
 func TestManyAbandonedSubscriptionsDoNotLapseEarly(t *testing.T) {
 	if testing.Short() {

@@ -25,11 +25,8 @@ const (
 )
 
 const (
-	// replayBufferBytes is the capacity of a replay buffer, and maxReplayEventBytes the size of the
-	// largest event that it stores. smallEventBytes is the space that a small event takes in it.
-	replayBufferBytes   = 1 << 20
-	maxReplayEventBytes = 256 << 10
-	smallEventBytes     = 256
+	// largeEventBytes is the padding from which an event may be copied to the replicas in parts.
+	largeEventBytes = 255 << 10
 	// resumeGraceMargin allows for the time between a client's SUBSCRIBE and its effect on other
 	// nodes.
 	resumeGraceMargin = int64(time.Second)
@@ -144,7 +141,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 			a.subscribedWhileSourceIsUnknown(n, from) || a.subscribedAfterUnseenExit(n, from) ||
 			d.crashedDuringFirstCopy(n, from) || a.missedStopAndCrashOfOnlyPeer(n, from)
 	case gapReasonEvicted:
-		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) ||
+		return worst == severeFault || graceExpired || d.replayMayLackEvent(n, from) ||
 			(worst >= shortPartition && a.subscribedWhileUnreachable(n, from))
 	case gapReasonNoStart:
 		return worst == severeFault || graceExpired || a.mayLackStart(n, from)
@@ -254,31 +251,26 @@ func (a *resumingClientApp) addressedToUnverifiedSession(n *receivedGapNotice, f
 	})
 }
 
-// replayBufferMayOverflow reports whether the events that the notice's node published after the
-// given time may have exceeded the limits of its replay buffers.
-func (d *deliveryChecker) replayBufferMayOverflow(n *receivedGapNotice, from int64) bool {
+// replayMayLackEvent reports whether the budget may have evicted an event, or the notice's node has
+// accepted a large one after the given time without acknowledging it. Its replicas may then have
+// only a placeholder.
+func (d *deliveryChecker) replayMayLackEvent(n *receivedGapNotice, from int64) bool {
 	if d.hasSmallReplayBuffers {
 		return true
 	}
 
-	return slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-		bytes := 0
-		for _, p := range slices.Concat(d.ledger.publications, d.ledger.oncePublications) {
-			for _, t := range p.allAttempts() {
-				isInPeriod := t.sentAt >= from && t.sentAt <= n.receivedAt
-				if !isInPeriod || nodeName(t.session.node) != n.Node || !k.matches(p.topic) {
-					continue
-				}
-
-				eventBytes := smallEventBytes + p.paddingBytes
-				if eventBytes > maxReplayEventBytes {
-					return true
-				}
-				bytes += eventBytes
-			}
-		}
-		return bytes > replayBufferBytes
-	})
+	isAtNode := func(t *publishAttempt) bool {
+		return t.sentAt >= from && t.sentAt <= n.receivedAt && nodeName(t.session.node) == n.Node
+	}
+	return slices.ContainsFunc(
+		slices.Concat(d.ledger.publications, d.ledger.oncePublications),
+		func(p *publication) bool {
+			attempts := p.allAttempts()
+			lacksAck := p.ackedAt == 0 || len(attempts) > 1
+			return p.paddingBytes >= largeEventBytes && lacksAck && slices.ContainsFunc(attempts, isAtNode) &&
+				slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.matches(p.topic) })
+		},
+	)
 }
 
 // resentAcrossSubscribe reports whether a publication was first sent before one of the gap notice's

@@ -28,11 +28,10 @@ type Config struct {
 	Hooks    []*hook.Installed // the message hooks that the worker starts with
 
 	// KeptBytes bounds the replay buffers of the node, which its workers share; 0: the default.
-	KeptBytes      int
-	KeptTopicBytes int // the replay buffer limit per subscription and worker; 0 selects the default
-	PageBytes      int // the size of a replay or replication message; 0 selects the default
-	ReaderBatch    int // the value of eventstore.Config.ReadersPerBatch
-	OutboxBytes    int // the capacity of a connection's outbox; 0 if unknown
+	KeptBytes   int
+	PageBytes   int // the size of a replay or replication message; 0 selects the default
+	ReaderBatch int // the value of eventstore.Config.ReadersPerBatch
+	OutboxBytes int // the capacity of a connection's outbox; 0 if unknown
 
 	Key         []byte     // the key that authenticates positions and receipts; the same on all nodes
 	KeyIsPublic bool       // the cluster has no secret, so clients can derive Key

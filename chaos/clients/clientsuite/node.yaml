@@ -3,7 +3,7 @@ realm: ["suite.*"]
 history: ["suite.*,room.,match=prefix,per_topic=50"]
 anonymous: anonymous
 workers: 3
-limits: {message: 512KiB, rate: 0, failed_logins: 0, connections_per_address: 0}
+limits: {message: 512KiB, kept_bytes: 480KiB, rate: 0, failed_logins: 0, connections_per_address: 0}
 jwt:
   secret: the-tokens-of-the-client-suite-use-this-secret
   issuer: suite

@@ -2,7 +2,7 @@
 realm: ["suite.*"]
 history: ["suite.*,room.,match=prefix,per_topic=50"]
 workers: WORKERS
-limits: {rate: 0, failed_logins: 0, connections_per_address: 0, kept_topic_bytes: BUFFER}
+limits: {rate: 0, failed_logins: 0, connections_per_address: 0, kept_bytes: BUFFER}
 jwt:
   secret: the-tokens-of-the-client-suite-use-this-secret
   issuer: suite

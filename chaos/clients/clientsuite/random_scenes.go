@@ -61,7 +61,7 @@ var scenes = []scene{
 		notices: clientcheck.Notices{AfterFault: []string{"no_start"}},
 	},
 	{name: "stalled links", fault: (*stage).stallLinks, notices: clientcheck.Notices{AfterFault: []string{"no_start"}}},
-	{name: "small buffers", bufferSize: "2KiB", notices: clientcheck.Notices{Always: []string{"evicted"}}},
+	{name: "small buffers", bufferSize: "16KiB", notices: clientcheck.Notices{Always: []string{"evicted"}}},
 }
 
 // A stage is the cluster of a batch, with proxies on its links.
@@ -106,7 +106,7 @@ func (s *stage) String() string {
 }
 
 func (s *stage) settings(revision int) string {
-	values := strings.NewReplacer("WORKERS", fmt.Sprint(s.workers), "BUFFER", cmp.Or(s.bufferSize, "1MiB"),
+	values := strings.NewReplacer("WORKERS", fmt.Sprint(s.workers), "BUFFER", cmp.Or(s.bufferSize, "64MiB"),
 		"REVISION", fmt.Sprint(revision))
 	return values.Replace(randomNodeConfig)
 }

@@ -69,7 +69,7 @@ func (k *kleeblatt) config(dataDir string) systems.Config {
 	}
 	switch k.spec.Scene {
 	case results.Steady:
-		flags = append(flags, "--limit-kept-topic-bytes", fmt.Sprint(steadyBufferBytes/k.spec.Load.Topics))
+		flags = append(flags, "--limit-kept-bytes", fmt.Sprint(steadyBufferBytes))
 	case results.LostZone:
 		flags = append(flags, "--zone", "{zone}")
 	case results.Distance:

@@ -52,7 +52,7 @@ func TestAGapEndsTheSession(t *testing.T) {
 	// wampy reconnects only after a lost connection.
 	for agent, getsGoodbye := range map[string]bool{"other": true, "Wampy.js v8": false} {
 		t.Run(agent, func(t *testing.T) {
-			b := startBench(t, "", Config{})
+			b := startBench(t, "limits: {kept_bytes: 256KiB}", Config{})
 			p, publisher := dial(t, b.sidecar.URL(), wamp.JSON), b.direct()
 			p.request(`[1,"realm1",{"agent":"`+agent+`",`+allRoles+`}]`, `[2,*`)
 			p.request(`[32,1,{},"com.a"]`, `[33,1,$sub]`)

@@ -7,9 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/wamp"
 )
+
+// halfOfAPage is the padding with which each event needs a fetch of its own.
+const halfOfAPage = 128 << 10
 
 func TestReplayContinuesWhileSubscriptionsChange(t *testing.T) {
 	t.Parallel()
@@ -18,7 +20,7 @@ func TestReplayContinuesWhileSubscriptionsChange(t *testing.T) {
 	pub := w.session("b", 0)
 	sub.close()
 	for n := 1; n <= 4; n++ {
-		pub.await(pub.emit("t", n, eventstore.MaxEventBytes/2))
+		pub.await(pub.emit("t", n, halfOfAPage))
 	}
 	sub.beginResume("a")
 	for range 20 {
@@ -93,7 +95,7 @@ func TestPageDoesNotSkipEventsOfALaterSubscription(t *testing.T) {
 	pub := w.session("b", 0)
 	sub.close()
 	for n := 1; n <= 2; n++ {
-		pub.await(pub.emit("t", n, eventstore.MaxEventBytes/2))
+		pub.await(pub.emit("t", n, halfOfAPage))
 	}
 	sub.beginResume("a")
 	sub.subscribe("u", true) // the second page has just been requested
@@ -106,12 +108,13 @@ func TestPageDoesNotSkipEventsOfALaterSubscription(t *testing.T) {
 func TestGapNamesItsTopicAfterAnUnsubscribe(t *testing.T) {
 	t.Parallel()
 	for _, ended := range []string{"t", "u", "v"} {
-		w := newDistantWorld(t)
+		w := newReplayBudgetWorld(t, budgetForFiveEvents, 1, "a", "b")
+		w.Latency = roundTrip / 2
 		sub := w.subscriber("a", "t", "u", "v")
 		pub := w.session("b", 0)
 		sub.close()
-		for n := 1; n <= 8; n++ {
-			pub.await(pub.emit("v", n, eventstore.DefaultBufferBytes/8))
+		for n := 1; n <= 6; n++ {
+			pub.await(pub.emit("v", n, 200<<10))
 		}
 		call := sub.beginResume("a")
 		sub.ask(wamp.Unsubscribe, sub.subscribe(ended, false))
@@ -119,7 +122,7 @@ func TestGapNamesItsTopicAfterAnUnsubscribe(t *testing.T) {
 		if ended == "v" {
 			sub.has("")
 		} else {
-			sub.has(count(2, 8), "evicted b v")
+			sub.has(count(2, 6), "evicted b v")
 		}
 	}
 }
@@ -131,7 +134,7 @@ func TestReplayFromAReplicaContinuesWhileSubscriptionsChange(t *testing.T) {
 	pub := w.session("b", 0)
 	sub.close()
 	for n := 1; n <= 4; n++ {
-		pub.await(pub.emit("t", n, eventstore.MaxEventBytes/2))
+		pub.await(pub.emit("t", n, halfOfAPage))
 	}
 	w.stop("b")
 	w.add("c")

@@ -214,7 +214,7 @@ func TestDistantReplicaGetsManyPagesPerRoundTrip(t *testing.T) {
 // is the cause of the gap.
 func TestEvictionAfterALateConfirmationIsReportedAsEvicted(t *testing.T) {
 	t.Parallel()
-	w := newResumeWorld(t, 1, "a", "b")
+	w := newReplayBudgetWorld(t, budgetForFiveEvents, 1, "a", "b")
 	sub := w.subscriber("a", "u")
 	pub := w.session("b", 0)
 	pub.publish("u", 0)

@@ -68,7 +68,7 @@ func TestLargeEventDroppedAfterItsConversion(t *testing.T) {
 		}
 		c.w.maxMessage = maxMessage
 		c.connect("a")
-		c.has("", "evicted a t")
+		c.has("", "dropped t")
 	})
 }
 

@@ -414,13 +414,13 @@ func TestSubscriptionThatThePositionLacksGetsNoDuplicates(t *testing.T) {
 // source has confirmed it.
 func TestLossOfAnEstablishedSubscriptionIsAnEvictionWhileAnotherOneStarts(t *testing.T) {
 	t.Parallel()
-	w := newResumeWorld(t, 1, "a", "b")
+	w := newReplayBudgetWorld(t, budgetForFiveEvents, 1, "a", "b")
 	sub := w.subscriber("b", "t")
 	pub := w.session("a", 0)
 	pub.publish("t", 1)
 	w.Hold("b", "a")
 	sub.subscribe("u", true)
-	for n := 2; n <= 8; n++ { // more than a replay buffer holds
+	for n := 2; n <= 8; n++ { // more than the budget
 		pub.emit("t", n, 200<<10)
 	}
 	w.Release("b", "a")

@@ -140,7 +140,7 @@ func TestConnectionDropsBetweenEventsOfOnePublication(t *testing.T) {
 // after later ones.
 func TestFullerCopyAfterGap(t *testing.T) {
 	t.Parallel()
-	w := newResumeWorld(t, 1, "a", "b")
+	w := newReplayBudgetWorld(t, budgetForFiveEvents, 1, "a", "b")
 	sub := w.subscriber("b", "big", "small")
 	pub := w.session("a", 0)
 	sub.close()
@@ -380,10 +380,10 @@ func TestGapsAtResume(t *testing.T) {
 				pub.emit("t", i, 200<<10)
 			}
 		}, "0 4 5 6 7 8", []string{"evicted b t"}},
-		"an event too large to keep": {func(w *resumeWorld, _ *subscriber, pub *session) {
+		"an event that exceeds the budget": {func(w *resumeWorld, _ *subscriber, pub *session) {
 			pub.publish("t", 0)
-			pub.emit("t", 1, 300<<10)
-			pub.emit("u", 1, 300<<10, codec.DictEntry{Key: "eligible", Value: []uint64{pub.id}})
+			pub.emit("t", 1, 2<<20)
+			pub.emit("u", 1, 2<<20, codec.DictEntry{Key: "eligible", Value: []uint64{pub.id}})
 			pub.publish("t", 2)
 		}, "0 2", []string{"evicted b t"}},
 		"away for longer than the topics are kept": {func(w *resumeWorld, _ *subscriber, pub *session) {
@@ -414,7 +414,7 @@ func TestGapsAtResume(t *testing.T) {
 		}, "2", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newResumeWorld(t, 2, "a", "b")
+			w := newReplayBudgetWorld(t, budgetForFiveEvents, 2, "a", "b")
 			sub := w.subscriber("a", "t", "u")
 			if strings.Contains(name, "own") {
 				sub.publish("t", 0)

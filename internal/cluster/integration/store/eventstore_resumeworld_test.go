@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -26,6 +28,20 @@ func newResumeWorld(t testing.TB, workers int, names ...string) *resumeWorld {
 	w := &resumeWorld{
 		simtest.NewWorld(t, workers, names...), map[*simtest.Loop]map[transport.ConnID]*session{}, 1 << 24,
 	}
+	w.Advance(time.Second)
+	return w
+}
+
+// budgetForFiveEvents is a limits.kept_bytes that holds five events of 200 KiB.
+const budgetForFiveEvents = 1180 << 10
+
+// newReplayBudgetWorld is like newResumeWorld, and sets limits.kept_bytes.
+func newReplayBudgetWorld(t testing.TB, keptBytes, workers int, names ...string) *resumeWorld {
+	w := newResumeWorld(t, workers)
+	w.Configure = func(c *simnode.Config) {
+		c.Config = func(c *config.Config) { c.Limits.KeptBytes = keptBytes }
+	}
+	w.StartCluster(workers, names...)
 	w.Advance(time.Second)
 	return w
 }

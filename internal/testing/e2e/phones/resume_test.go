@@ -156,7 +156,7 @@ func TestSlowReaderMissesNothing(t *testing.T) {
 		t.Run(policy, func(t *testing.T) {
 			const count = 300
 			n := startCluster(t, 1, "workers: 1\nslow_consumer: "+policy+
-				"\nlimits: {outbox: 256KiB, message: 128KiB, kept_topic_bytes: 16MiB}").Nodes[0]
+				"\nlimits: {outbox: 256KiB, message: 128KiB}").Nodes[0]
 			backend := e2e.Connect(t, client.Config{Serializer: wamp.JSON}, n.WS())
 			a := newApp(t, "ann", "topic=app.news&keep=true").connect(n.Client).await("alive", "")
 			padding := fmt.Appendf(nil, `{"padding":%q}`, strings.Repeat("a", 32<<10))
