@@ -111,7 +111,7 @@ spec:
             matchLabels: {app: kleeblatt}
       containers:
         - name: node
-          image: kleeblatt:0.13
+          image: kleeblatt:0.14
           args: [--name, $(POD_NAME), --advertise, $(POD_IP)]
           env:
             - name: POD_NAME
