@@ -103,9 +103,8 @@ func (d *Dealer) sendInvocation(v *inflight.Invocation, f *wire.Frame) (uri, tex
 
 // invokedRegistration returns the registration that a call is for, or nil if the session does not
 // hold it. The frame contains the registration id that the caller's node uses. If the ids of two
-// procedures have collided, this node may use that id for the other procedure. Release 0.12 also
-// lacks the callees' own ids. The function therefore checks the URI, and falls back to a lookup by
-// URI.
+// procedures have collided, this node may use that id for the other procedure. The function
+// therefore checks the URI, and falls back to a lookup by URI.
 func (d *Dealer) invokedRegistration(slot uint32, f *wire.Frame) *registration {
 	x := d.registrations.get(slot, f.ID)
 	if x != nil && (x.match != wamp.Exact || x.uri == wamp.UnsafeString(f.URI)) &&

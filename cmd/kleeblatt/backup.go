@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -174,8 +173,7 @@ func (c *adminClient) downloadBackup(ctx context.Context, p *progressPrinter) (_
 	stallTimer := time.AfterFunc(responseTimeout, func() { cancel(errors.New("the node has stopped responding")) })
 	defer stallTimer.Stop()
 
-	// Without marks, a node of 0.12 omits the settings and the bounds of the histories.
-	response, err := c.send(ctx, http.MethodPost, "/backup", url.Values{"marks": {"true"}}, nil)
+	response, err := c.send(ctx, http.MethodPost, "/backup", nil, nil)
 	if err != nil {
 		return nil, "", err
 	}

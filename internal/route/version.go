@@ -15,7 +15,7 @@ import (
 //   - A testament or a restored event is stored with the version of the event that it replaces. The
 //     tables can also raise a version in this way
 //     (internal/cluster/tables/retention_predecessors.go).
-//   - The frame of a testament has no version, and neither has one from a node before release 0.12.
+//   - The frame of a testament has no version.
 
 // NextVersion returns the version of a publication of this node. now is a reading of the monotonic
 // clock in nanoseconds.

@@ -12,7 +12,6 @@ import (
 	"kleeblatt/internal/cluster/revocations"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/route"
-	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
@@ -222,21 +221,6 @@ func TestStoreOfAnEarlierReleaseRefusesNoToken(t *testing.T) {
 			w.expectLogin("the banned token", banned, tokenIsRevoked)
 		})
 	}
-}
-
-func TestRollingUpgradeRefusesNoToken(t *testing.T) {
-	w := newBanWorld(t, withoutDisk)
-	old := w.issue("bob")
-	w.start("a")
-	w.node("a").Cluster().Mesh().RemoveHandler(wire.RequestRevocationHorizon) // as in release 0.12
-	banned, _ := w.ban("a")
-
-	w.start("b")
-	w.stop("a")
-	w.start("a")
-
-	w.expectLogin("a token from before the first start", old, tokenIsAdmitted)
-	w.expectLogin("the banned token", banned, tokenIsRevoked)
 }
 
 func TestHorizonSpreadsThroughAPeer(t *testing.T) {

@@ -38,8 +38,7 @@
 //     horizon precedes it. A rolling restart therefore refuses none.
 //
 // Releases before 0.13 have no horizon, and admit every token that their revocations do not cover.
-// Their peers and stores therefore count as having the horizon 0, so that neither an upgrade nor a
-// rollback refuses a valid token. Losses up to the last contact with such a release go unnoticed.
+// Their stores therefore count as having the horizon 0, so that an upgrade refuses no valid token.
 //
 // Both rules are checked by horizon.go in package chaos/sim.
 //

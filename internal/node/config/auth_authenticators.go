@@ -29,7 +29,7 @@ type Authenticator struct {
 	// omitsCryptosign takes cryptosign out of the default Methods of an authenticator that a URL
 	// serves. Such a login has no ticket, and succeeds with any key if the backend returns a role,
 	// as one that was written for tickets may do. The field is separate from Methods so that the
-	// checksum of a file equals that of release 0.12.
+	// checksum of a file equals that of earlier releases.
 	omitsCryptosign bool `shared:"-"`
 }
 

@@ -39,8 +39,6 @@ type SessionQuery struct {
 	Words []string `json:"words"`
 	Most  int      `json:"most"` // the maximum number of results
 
-	// Nodes of release 0.12 ignore the following fields.
-
 	Node  string `json:"node,omitempty"`  // the sessions' node; "" for all
 	Realm string `json:"realm,omitempty"` // the sessions' realm; "" for all
 }

@@ -101,7 +101,6 @@ const (
 	VerdictFiltered      = "filtered"
 	VerdictSlow          = "slow"
 	VerdictPartitioned   = "partitioned"
-	VerdictUnknown       = "unknown" // the session may be on a node that is reachable but could not be checked
 	VerdictWouldReceive  = "would_receive"
 	VerdictNoCallee      = "no_callee"
 	VerdictWouldCall     = "would_call"

@@ -2,7 +2,6 @@ package metaapi
 
 import (
 	"encoding/json"
-	"errors"
 	"time"
 
 	"kleeblatt/internal/base/machine"
@@ -16,9 +15,8 @@ const sessionInspectionTimeout = 1200 * time.Millisecond
 
 // The reasons for which a peer is missing from a response.
 const (
-	reasonUnreachable  = "it is unreachable"
-	reasonNoResponse   = "it did not respond"
-	reasonOlderVersion = "it runs an older version, which does not support this request"
+	reasonUnreachable = "it is unreachable"
+	reasonNoResponse  = "it did not respond"
 )
 
 // ClusterAdmin implements admin.Cluster.
@@ -98,7 +96,7 @@ func requestFromAllNodes[R any](
 		if err == nil && json.Unmarshal(b, &response) == nil {
 			each(node, response)
 		} else {
-			missing = append(missing, admin.MissingPeer{Node: node, Reason: s.missingPeerReason(node, err)})
+			missing = append(missing, admin.MissingPeer{Node: node, Reason: s.missingPeerReason(node)})
 		}
 	}
 
@@ -114,12 +112,10 @@ func requestFromAllNodes[R any](
 }
 
 // missingPeerReason explains a failed request to an operator.
-func (s *Service) missingPeerReason(node string, err error) string {
-	switch p, known := s.cluster.PeerInfo(node); {
-	case known && !p.Routed(), !known && node != s.config.NodeName:
+func (s *Service) missingPeerReason(node string) string {
+	p, known := s.cluster.PeerInfo(node)
+	if (known && !p.Routed()) || (!known && node != s.config.NodeName) {
 		return reasonUnreachable
-	case errors.Is(err, wire.ErrUnknownRequest):
-		return reasonOlderVersion
 	}
 	return reasonNoResponse
 }

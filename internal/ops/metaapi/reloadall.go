@@ -46,9 +46,8 @@ func (s *Service) ReloadAll(by admin.Actor, done func(admin.ClusterReload)) {
 }
 
 var reloadAdviceByReason = map[string]string{
-	reasonUnreachable:  ": reload it when it is back",
-	reasonNoResponse:   ", so it may or may not have reloaded: check its log",
-	reasonOlderVersion: ": run kleeblatt reload on that node",
+	reasonUnreachable: ": reload it when it is back",
+	reasonNoResponse:  ", so it may or may not have reloaded: check its log",
 }
 
 func (s *Service) serveReload(from string, by admin.Actor, respond func(admin.NodeReload)) {

@@ -66,7 +66,7 @@ type deniedPublication struct {
 
 // verdictsBySeverity lists the values of admin.Verdict.Verdict, the most serious first.
 var verdictsBySeverity = []string{
-	admin.VerdictSlow, admin.VerdictPartitioned, admin.VerdictUnknown, admin.VerdictFiltered, admin.VerdictDenied,
+	admin.VerdictSlow, admin.VerdictPartitioned, admin.VerdictFiltered, admin.VerdictDenied,
 	admin.VerdictNoCallee, admin.VerdictCallee, admin.VerdictNotSubscribed, admin.VerdictNotConnected,
 	admin.VerdictWouldReceive, admin.VerdictWouldCall,
 }
@@ -215,18 +215,13 @@ func sessionNotFoundVerdict(q *admin.VerdictQuery, missing []admin.MissingPeer) 
 	}
 
 	var nodes []string
-	remedy := "Upgrade that node, or look for the session with kleeblatt sessions."
-	v.Verdict = admin.VerdictUnknown
 	for _, m := range missing {
 		nodes = append(nodes, m.Node+" ("+m.Reason+")")
-		if m.Reason != reasonOlderVersion {
-			v.Verdict = admin.VerdictPartitioned
-			remedy = "Check that the node is running and reachable, and run this command there."
-		}
 	}
 
+	v.Verdict = admin.VerdictPartitioned
 	v.Text = "No node that responded has " + subject + ", but it may be connected to " + strings.Join(nodes, " or ") +
-		". " + remedy
+		". Check that the node is running and reachable, and run this command there."
 	return v
 }
 

@@ -149,11 +149,10 @@ const (
 	RequestRelayReport RequestKind = 85
 
 	// RequestRevocationHorizon has the sender's revocation.Horizon, and the response the
-	// receiver's. Releases before 0.13 do not know it.
+	// receiver's.
 	RequestRevocationHorizon RequestKind = 86
 
-	// RequestLostEvents has a LossReport, and an empty response. Releases before 0.13 do not know
-	// it.
+	// RequestLostEvents has a LossReport, and an empty response.
 	RequestLostEvents RequestKind = 90
 
 	// The following requests transfer histories without per_topic (internal/cluster). The bodies of

@@ -9,14 +9,14 @@ import (
 )
 
 // A retained publication's version travels as a further item of Filter.ExcludeAuthRole. The item
-// names no role, so it suits every filter, and releases before 0.12 decode and ignore it:
+// names no role, so it suits every filter:
 //
 //	0x00 | Version, 8 bytes | OriginalID, 8 bytes, unless it is 0
 //
 // Stored frames omit it.
 
 // FlagVersioned in a publication means that the frame includes the fields Version and OriginalID.
-// It shares its bit with a flag of calls, so releases before 0.12 accept and ignore it.
+// It shares its bit with a flag of calls.
 const FlagVersioned = FlagPassthru
 
 const (

@@ -2,8 +2,7 @@ package wire
 
 // FlagVolatile in a Publish frame means that no replay buffer stores the publication, and that its
 // loss causes no gap notice. The frame still has FlagInReplayBuffer if its topic is kept, because
-// readers deliver only numbered publications. The flag shares its bit with a flag of calls, so
-// releases before 0.13 accept and ignore it.
+// readers deliver only numbered publications. The flag shares its bit with a flag of calls.
 const FlagVolatile = FlagMoreChunks
 
 // IsVolatile reports whether f is a publication with FlagVolatile.

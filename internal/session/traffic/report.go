@@ -20,7 +20,7 @@ type Query struct {
 	// LatestErrors requests ProcedureRow.LatestError.
 	LatestErrors bool `json:"latest_errors,omitempty"`
 
-	// Report.Select applies the following fields. Nodes of release 0.12 ignore them.
+	// Report.Select applies the following fields.
 
 	Search string     `json:"search,omitempty"` // words that must each occur in a row's names, ignoring case
 	URI    string     `json:"uri,omitempty"`    // the procedure, topic or pattern to report

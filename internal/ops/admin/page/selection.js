@@ -26,7 +26,6 @@ export async function refreshSelection() {
   const areSectionsDue = Date.now() - target.sectionsAt >= sectionsInterval;
   if (areSectionsDue) target.sectionsAt = Date.now();
   await Promise.all([
-    // A node of release 0.12 sends its top rows instead, so the limit matters.
     get("/traffic", {...named, limit: String(maxURIs)}).then((traffic) => target.traffic = traffic, () => {}), // page.js reports a failure
     areSectionsDue && fetchSections(named).then((sections) => target.sections = sections),
   ]);

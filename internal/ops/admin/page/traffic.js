@@ -121,7 +121,7 @@ export function renderTopics(traffic) {
   return uriDetail(own?.topics, own?.more_topics, ["hot_topic"], (t, title) => [
     {title: "Last publisher", rows: (t.last_publisher ? [t.last_publisher] : []).map((p) =>
       [p.authid || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},
-    // A pattern lists its receivers instead, because a node of release 0.12 cannot count them.
+    // A pattern lists its receivers instead of counting them.
     {title, rows: topics.figures(t).filter(([name]) => name !== "Subscribers" || parseURIKey(params().select).match === "exact")},
   ]);
 }

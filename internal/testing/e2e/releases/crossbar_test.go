@@ -11,11 +11,11 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// In a realm like Crossbar, 0.12 gives single registrations other ids than this version does. Calls
-// must still work in both directions.
-func TestCallsBesideRelease012InCrossbarRealm(t *testing.T) {
+// In a realm like Crossbar, the ids of single registrations depend on their callees. Calls must
+// work between the two releases, in both directions.
+func TestCallsBesideLastReleaseInCrossbarRealm(t *testing.T) {
 	c := e2e.NewCluster(t, 2, "--realm", "shop,like=crossbar,barrier=10s")
-	c.Nodes[0].Program = e2e.ReleaseOf("0.12").Program
+	c.Nodes[0].Program = e2e.LastRelease.Program
 	for _, p := range c.Nodes {
 		p.Start()
 	}

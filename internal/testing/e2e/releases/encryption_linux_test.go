@@ -8,10 +8,9 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestReleaseUpgradeEncryptsLinks upgrades three machines with a cluster key, and rolls them back.
-// While a node restarts, the other two lose no event. The network shows plain text, and an alarm
-// reports that, only while a node runs the last release.
-func TestReleaseUpgradeEncryptsLinks(t *testing.T) {
+// TestReleaseUpgradeKeepsLinksEncrypted upgrades three machines with a cluster key, and rolls them
+// back. While a node restarts, the other two lose no event, and the network never shows plain text.
+func TestReleaseUpgradeKeepsLinksEncrypted(t *testing.T) {
 	t.Parallel()
 	last := e2e.LastRelease.Program
 	c, w := e2e.StartNetworkCluster(t, last, last, last)
@@ -44,27 +43,15 @@ func TestReleaseUpgradeEncryptsLinks(t *testing.T) {
 		restarted.ExpectComplete(p.Name, topic, 0, count)
 		return capture.Shows(topic)
 	}
-	awaitAlarm := func(p *e2e.Node, want bool) {
-		t.Helper()
-		e2e.Eventually(t, "the alarm follows the links", func() bool {
-			return p.Shows("/alarms", "link_unencrypted") == want
-		})
-	}
 
 	for i, p := range c.Nodes {
-		isMixed := i < len(c.Nodes)-1
-		if isPlain := replace(p, e2e.Build); isPlain != isMixed {
-			t.Errorf("with %d nodes upgraded, the network shows the topic: %v, want %v", i+1, isPlain, isMixed)
+		if replace(p, e2e.Build) {
+			t.Errorf("with %d nodes upgraded, the network shows the topic, want it encrypted", i+1)
 		}
-		awaitAlarm(c.Nodes[0], isMixed)
 	}
-
 	for i, p := range c.Nodes {
-		if !replace(p, last) {
-			t.Errorf("with %d nodes rolled back, the capture lacks the topic, want it in plain text", i+1)
-		}
-		if i == 0 {
-			awaitAlarm(c.Nodes[2], true)
+		if replace(p, last) {
+			t.Errorf("with %d nodes rolled back, the network shows the topic, want it encrypted", i+1)
 		}
 	}
 }

@@ -58,9 +58,6 @@ def encode_publication(
     topic: str, args: Sequence[Any], kwargs: Mapping[str, Any] | None, options: Mapping[str, Any] | None
 ) -> Message:
     _checks.recipients(options)
-    if options and (options.get("retain") or options.get("x_retain_for")):
-        # The bridge of release 0.12 lacks this default.
-        options = {"x_retain_required": True, **options}
     return encode("publish", topic, args, kwargs, options)
 
 
