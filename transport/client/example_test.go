@@ -258,8 +258,8 @@ func ExampleReceivers() {
 
 	// The event reaches the subscribers with the role staff, except for joe.
 	err = c.Publish(ctx, "com.example.notices", &client.PublishOptions{
-		Eligible: &client.Receivers{AuthRoles: []string{"staff"}},
-		Exclude:  &client.Receivers{AuthIDs: []string{"joe"}},
+		Eligible: client.ByRole("staff"),
+		Exclude:  client.ByUser("joe"),
 	}, "The shop closes at noon")
 	fmt.Println(err)
 	// Output: <nil>

@@ -83,11 +83,14 @@ func (a arbitrary) custom() *client.Custom {
 }
 
 func (a arbitrary) receivers() *client.Receivers {
-	return rarely(a, &client.Receivers{
-		Sessions:  rarely(a, []uint64{uint64(a.number())}),
-		AuthIDs:   []string{a.text()},
-		AuthRoles: rarely(a, []string{a.text()}),
-	})
+	users := client.ByUser(a.text())
+	if ids := rarely(a, []uint64{uint64(a.number())}); ids != nil {
+		users = users.BySession(ids...)
+	}
+	if roles := rarely(a, []string{a.text()}); roles != nil {
+		users = users.ByRole(roles...)
+	}
+	return rarely(a, users)
 }
 
 // outcome returns from a handler in an arbitrary way.

@@ -54,29 +54,3 @@ func decodeCustomOptions(p engine.PassedOptions) Custom {
 	}
 	return c
 }
-
-// Receivers selects subscribers by session, user or role, for [PublishOptions.Eligible] and
-// [PublishOptions.Exclude].
-type Receivers struct {
-	Sessions  []uint64
-	AuthIDs   []string
-	AuthRoles []string
-}
-
-// toEligibleLists converts r, which may be nil, to the eligible lists of a PUBLISH. If r is not nil
-// but all its lists are nil, the result matches no subscriber, so that an empty selection does not
-// become a broadcast.
-func (r *Receivers) toEligibleLists() engine.Receivers {
-	if r != nil && r.Sessions == nil && r.AuthIDs == nil && r.AuthRoles == nil {
-		return engine.Receivers{Sessions: []uint64{}}
-	}
-	return r.toEngineLists()
-}
-
-// toEngineLists converts r, which may be nil, to the corresponding type of internal/client.
-func (r *Receivers) toEngineLists() engine.Receivers {
-	if r == nil {
-		return engine.Receivers{}
-	}
-	return engine.Receivers(*r)
-}

@@ -129,21 +129,24 @@ func TestIdentityAndCustomOptionsReachTheReceiver(t *testing.T) {
 
 func TestEligibleAndExclude(t *testing.T) {
 	ann, bob, eve := dialUsers(t)
-	type to = client.Receivers
+	var noRows []string
 	cases := []struct {
-		eligible, exclude *to
+		eligible, exclude *client.Receivers
 		want              string
 	}{
-		{nil, &to{}, "ann bob eve"},
-		{&to{Sessions: []uint64{bob.Session()}}, nil, "bob"},
-		{&to{AuthIDs: []string{"ann", "eve"}}, nil, "ann eve"},
-		{&to{AuthRoles: []string{"staff"}}, nil, "ann bob"},
-		{&to{AuthIDs: []string{"ann", "eve"}, AuthRoles: []string{"staff"}}, nil, "ann"},
-		{nil, &to{Sessions: []uint64{bob.Session()}}, "ann eve"},
-		{nil, &to{AuthIDs: []string{"ann"}, AuthRoles: []string{"guest"}}, "bob"},
-		{&to{AuthRoles: []string{"staff"}}, &to{AuthIDs: []string{"bob"}}, "ann"},
-		{&to{AuthIDs: []string{}, AuthRoles: []string{"staff"}}, nil, ""},
-		{&to{}, nil, ""},
+		{nil, &client.Receivers{}, "ann bob eve"},
+		{nil, client.ByUser(noRows...), "ann bob eve"},
+		{client.BySession(bob.Session()), nil, "bob"},
+		{client.ByUser("ann", "eve"), nil, "ann eve"},
+		{client.ByRole("staff"), nil, "ann bob"},
+		{client.ByUser("ann", "eve").ByRole("staff"), nil, "ann"},
+		{nil, client.BySession(bob.Session()), "ann eve"},
+		{nil, client.ByUser("ann").ByRole("guest"), "bob"},
+		{client.ByRole("staff"), client.ByUser("bob"), "ann"},
+		{client.ByUser(noRows...).ByRole("staff"), nil, ""},
+		{client.ByUser("ann").ByRole(noRows...), nil, ""},
+		{client.ByRole("staff").BySession(), nil, ""},
+		{&client.Receivers{}, nil, ""},
 	}
 
 	names := []string{"ann", "bob", "eve"}
@@ -183,8 +186,8 @@ func TestInvalidOptionsFailWithoutEndingTheSession(t *testing.T) {
 		"as JSON":             {Custom: &client.Custom{"x_f": func() {}}},
 		"8 KiB":               {Custom: &client.Custom{"x_long": strings.Repeat("a", 8<<10)}},
 		"x_retain_required":   {Custom: &client.Custom{"x_retain_required": "yes"}},
-		"not a session ID":    {Exclude: &client.Receivers{Sessions: []uint64{0}}},
-		"the limit is 65536":  {Eligible: &client.Receivers{AuthIDs: make([]string, 1<<16+1)}},
+		"not a session ID":    {Exclude: client.BySession(0)},
+		"the limit is 65536":  {Eligible: client.ByUser(make([]string, 1<<16+1)...)},
 	} {
 		if err := c.Publish(patient(t), "com.test", &o); !mentions(err, want) {
 			t.Errorf("publishing with an invalid option returned %v, want an error with %q", err, want)

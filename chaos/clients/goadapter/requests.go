@@ -83,7 +83,7 @@ func (s *session) publish(c *command) error {
 		Custom:    &o.custom,
 	}
 	if o.EligibleAuthID != nil {
-		options.Eligible = &client.Receivers{AuthIDs: o.EligibleAuthID}
+		options.Eligible = client.ByUser(o.EligibleAuthID...)
 	}
 	if isTrue(o.Acknowledge) {
 		_, err := s.client.PublishAcknowledged(s.ctx, c.Topic, options, importPayload(c)...)

@@ -18,6 +18,12 @@ import (
 // documentedPackages are the Go packages that the manual presents as an API.
 var documentedPackages = []string{"gossip/node", "transport/client", "transport/client/outbox", "transport/js"}
 
+// upgradeSteps applies the changelog's steps for Go programs to the last release's examples.
+var upgradeSteps = strings.NewReplacer(
+	`&client.Receivers{AuthRoles: []string{"staff"}}`, `client.ByRole("staff")`,
+	`&client.Receivers{AuthIDs: []string{"joe"}}`, `client.ByUser("joe")`,
+)
+
 // TestReleaseExamples checks that the last release's examples of the documented packages still
 // build and print the same output.
 func TestReleaseExamples(t *testing.T) {
@@ -45,6 +51,7 @@ func TestReleaseExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		text = upgradeSteps.Replace(text)
 		if current, _ := os.ReadFile(filepath.Join(top, file)); string(current) == text+"\n" {
 			continue // make test runs it
 		}

@@ -253,7 +253,7 @@ func (s *chatSite) read(c *client.Client) (complete int) {
 	}).Unsubscribe(ctx)
 	if err := c.Publish(ctx, "marker", &client.PublishOptions{
 		IncludeMe: true,
-		Eligible:  &client.Receivers{Sessions: []uint64{c.Session()}},
+		Eligible:  client.BySession(c.Session()),
 	}); err != nil {
 		s.T.Fatal(err)
 	}
