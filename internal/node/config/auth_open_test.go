@@ -142,3 +142,33 @@ func TestMisspelledVariableOfASafeguardIsRefused(t *testing.T) {
 		})
 	}
 }
+
+func TestReloadDoesNotLeaveTheFirstLoginsOpenToPeers(t *testing.T) {
+	const (
+		key      = "cluster_key: a-cluster-key-of-enough-bytes\n"
+		loopback = "gossip: 127.0.0.1:7946\n"
+		rules    = "roles: {anonymous: [{uri: app., match: prefix, allow: subscribe}]}\n"
+	)
+	for _, c := range []struct {
+		running, reloaded string
+		isRefused         bool
+	}{
+		{"{}", oneUser, true},
+		{"{}", rules, true},
+		{"{}", oneUser + key, true},
+		{"{}", oneUser + "gossip: off", true},
+		{"insecure: yes\ngossip: 10.0.0.1:7946", oneUser + loopback, true},
+		{"{}", "realms: [shop]", false},
+		{key, oneUser + key, false},
+		{"gossip: off", oneUser + "gossip: off", false},
+		{loopback, oneUser + loopback, false}, // a restart would change nothing
+	} {
+		running := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.running))
+		reloaded := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.reloaded))
+
+		err := reloaded.CheckRunningExposure(&running)
+		if isRefused := err != nil && strings.Contains(err.Error(), "restart the node"); isRefused != c.isRefused {
+			t.Errorf("reloading %q as %q: got %v, want a refusal: %v", c.running, c.reloaded, err, c.isRefused)
+		}
+	}
+}

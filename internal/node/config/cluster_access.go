@@ -23,6 +23,15 @@ func (p *parser) disableUnusedGossip() {
 	}
 }
 
+// leavesGossipOpen reports whether c has the first logins or rules of a running node that any peer
+// can join, and protects them with a setting that only a restart applies.
+func (c *Config) leavesGossipOpen(running *Config) bool {
+	isOpen := running.Gossip != "" && running.ClusterKey == nil && !running.restrictsClients()
+	isProtected := c.Gossip != running.Gossip || c.Link != running.Link || c.ClusterKey != nil ||
+		c.LinkCert != running.LinkCert
+	return isOpen && isProtected && c.restrictsClients()
+}
+
 // requireClusterKey rejects a gossip or link address that other machines could join without a key.
 func (p *parser) requireClusterKey() {
 	c := &p.config
