@@ -198,7 +198,7 @@ func (s *retainedReplaySet) sendUntilPageFull(r *retainedReplay) bool {
 		cursor = topic
 		s.workUnitsInPage += events.SearchCost() + len(topic)/256
 
-		e := r.latestOf(events)
+		e := r.latestOf(s.broker, events)
 		if e != nil && (marks == nil || marks.clockByTopicHash[topics.Hash(topic)] <= r.liveEventClockAtStart) {
 			s.bytesInPage += s.broker.sendRetained(r, e, false)
 			s.workUnitsInPage += workUnitsPerReplaySend
@@ -380,7 +380,7 @@ func (s *retainedReplaySet) beforeLiveEvent(
 				(retains && live.Admits(r.sessionID, r.authID, r.authRole)) {
 				continue
 			}
-			if e := r.latestOf(events); e != nil {
+			if e := r.latestOf(s.broker, events); e != nil {
 				s.broker.sendRetained(r, e, true)
 			}
 		}

@@ -13,7 +13,7 @@ func TestAnonymous(t *testing.T) {
 	seen := map[string]bool{}
 	letters := map[rune]int{}
 	for range 10_000 {
-		p := Anonymous(r.Uint64)
+		p := Anonymous(r.Uint64N(1 << 53))
 		if p.AuthRole != RoleAnonymous || p.AuthMethod != MethodAnonymous || p.AuthProvider != ProviderStatic {
 			t.Fatalf("incomplete: %+v", p)
 		}
@@ -36,10 +36,9 @@ func TestAnonymous(t *testing.T) {
 	}
 }
 
-func TestAnonymousDependsOnlyOnRand(t *testing.T) {
-	a := Anonymous(rand.New(rand.NewPCG(3, 4)).Uint64)
-	b := Anonymous(rand.New(rand.NewPCG(3, 4)).Uint64)
-	if a != b {
-		t.Errorf("same seed, other principal: %+v, %+v", a, b)
+// Nodes of different releases derive the earlier names of each other's clients.
+func TestAnonymousIDIsStable(t *testing.T) {
+	if got, want := Anonymous(4711).AuthID, "nv3469qbvrgzrg8z"; got != want {
+		t.Errorf("session 4711 has the authid %s, want %s", got, want)
 	}
 }

@@ -145,9 +145,10 @@ func (t *TopicEvents) LatestFor(session uint64, authID, authRole string) *Retain
 
 // Find returns the latest event or tombstone for which admits returns true, or nil. It may skip the
 // events whose lists of eligible recipients rule out a subscriber with these ids.
+// earlierRecipients has its earlier session ids, and the Hash of each earlier authid.
 func (t *TopicEvents) Find(
 	session uint64,
-	earlierSessions []uint64,
+	earlierRecipients []uint64,
 	authID string,
 	admits func(*RetainedEvent) bool,
 ) (found *RetainedEvent) {
@@ -176,7 +177,7 @@ func (t *TopicEvents) Find(
 	}
 
 	search(session)
-	for _, id := range earlierSessions {
+	for _, id := range earlierRecipients {
 		search(id)
 	}
 	search(Hash(authID))
