@@ -146,6 +146,21 @@ func TestRegistrationIDOfNextSession(t *testing.T) {
 	}
 }
 
+func TestOldHandleDoesNotRemoveTheNextRegistration(t *testing.T) {
+	w := newDropInWorld(t)
+	callee := w.Join(0, likeCrossbar)
+	observer := w.Join(1, likeCrossbar)
+	first := messageField(t, awaitResponse(callee, `[64,1,{},"pump"]`), 2)
+
+	awaitResponse(callee, `[66,2,%s]`, first)
+	second := messageField(t, awaitResponse(callee, `[64,3,{},"pump"]`), 2)
+
+	expectText(t, "UNREGISTER of the old id", awaitResponse(callee, `[66,4,%s]`, first), wamp.ErrNoSuchRegistration)
+	expectText(t, "lookup", awaitResponse(observer, `[48,1,{},"wamp.registration.lookup",["pump"]]`), second)
+	awaitResponse(observer, `[48,2,{},"pump"]`)
+	expectText(t, "INVOCATION", messageField(t, callee.Take(), 2), second)
+}
+
 func TestLoserStandsByUnlessItWouldRegisterAgain(t *testing.T) {
 	const (
 		revocable = `{"roles":{"callee":{"features":{"registration_revocation":true}}}}`

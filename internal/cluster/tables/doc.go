@@ -29,9 +29,10 @@
 //
 // An id is a keyed hash of the realm, match policy and URI, so all nodes agree on it
 // (tables_ids.go). In a realm like Crossbar, the hash of a single registration also covers the
-// callee's session id. The registration then has the id of its first callee, and each such callee
-// causes on_create and on_delete. Subscription ids never depend on a session, because a node's
-// interest names none.
+// callee's session id and order. The registration then has the id of its first callee, and each
+// such callee causes on_create and on_delete. If a takeover changes a callee's order later, its own
+// node keeps the id, and calls from the others find the registration by URI. Subscription ids never
+// depend on a session, because a node's interest names none.
 //
 // # Sessions
 //

@@ -448,11 +448,16 @@ func (m *metaEvents) calleeAdded(k tableKey, id uint64, c *procedures.Callee, be
 
 	n := &m.nodes[c.Node]
 	key := sessionEntryKey{k, c.Session}
-	_, wasHidden := n.calleesBeforeUnreachable[key]
+	hiddenID, wasHidden := n.calleesBeforeUnreachable[key]
 	switch {
 	case wasHidden:
 		delete(n.calleesBeforeUnreachable, key)
 		m.decrementOrDelete(m.unreportedRemovalCounts, k)
+
+		if c.ID != 0 && c.ID != hiddenID { // the session has registered again meanwhile
+			m.reportUnregister(k, hiddenID, c.Session, 0)
+			m.reportRegister(k, id, c.Session, 0)
+		}
 	case n.isUntracked(k.realmIndex):
 		return
 	case c.Node != 0 && m.directory.sessionsByNode[c.Node].isSyncing:
@@ -526,7 +531,9 @@ func (m *metaEvents) reportUnregister(k tableKey, id, session uint64, otherCalle
 		return
 	}
 	m.queueEvent(k, metaEventSessionRemoved, session, id)
-	if otherCalleeCount <= 0 || id == m.tables.ownCalleeID(k, wamp.Single, session) {
+
+	// For listeners, a callee with an id of its own is a registration of its own.
+	if r := m.tables.registration(k); otherCalleeCount <= 0 || (r != nil && id != r.KeyID) {
 		m.queueEvent(k, metaEventDelete, session, id)
 	}
 }

@@ -420,6 +420,10 @@ func (t *Tables) beginChange(f *pendingChange, w waitingOp, out []Effect) []Effe
 	case route.OpRegister:
 		return t.beginRegister(f, w.now, out)
 	case route.OpUnregister, route.OpCancelRegister:
+		// This node stops routing to the callee at once, so the result does not wait for the Replicator.
+		if f.proposalID != 0 {
+			out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalID})
+		}
 		return t.unregister(f, out)
 	case route.OpRevokeRegistration:
 		if r := t.registration(f.key); r != nil {
@@ -616,7 +620,7 @@ func (t *Tables) completeRegister(f *pendingChange, out []Effect) []Effect {
 	// The session may be registering again with a different invocation policy.
 	if c := t.registration(f.key).Callee(0, f.op.Session); c != nil {
 		out = append(out, proposeElement(false, wire.Registration, t.calleeElement(f.key, c)))
-		if c.ID != t.ownCalleeID(f.key, f.element.Invoke, c.Session) { // the session's earlier id ends
+		if c.ID != t.ownCalleeID(f.key, f.element.Invoke, c) { // the session's earlier id ends
 			earlierID := t.registration(f.key).IDOf(c)
 			out = append(out,
 				Effect{Kind: TxRegistrationRevoked, Session: c.Session, ID: earlierID, Err: wamp.ErrUnregistered})
@@ -636,10 +640,17 @@ func (t *Tables) completeRegister(f *pendingChange, out []Effect) []Effect {
 	return t.acknowledgeChange(f.key, &f.op, f.proposalID, id, out)
 }
 
+// addCallee adds a callee, or replaces the entry of its session. A callee that has an id keeps it.
 func (t *Tables) addCallee(k tableKey, invoke wamp.Invoke, c procedures.Callee) (id uint64) {
-	id = t.existingOrNewEntryID(k)
 	c.Shard = t.shardHashByCallee[keyOfCallee(k, &c)]
-	c.ID = t.ownCalleeID(k, invoke, c.Session)
+	c.ID = cmp.Or(c.ID, t.ownCalleeID(k, invoke, &c))
+
+	// A peer's new element can arrive before the removal of the session's earlier one.
+	if earlier := t.registration(k).Callee(c.Node, c.Session); earlier != nil && earlier.ID != c.ID {
+		t.removeCallee(k, c.Node, c.Session)
+	}
+
+	id = t.existingOrNewEntryID(k)
 
 	s := &t.draftSnapshots[k.realmIndex]
 	before := t.registration(k)

@@ -3,6 +3,7 @@ package tables
 import (
 	"encoding/binary"
 
+	"kleeblatt/internal/route/procedures"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 )
@@ -21,14 +22,15 @@ func (t *Tables) existingOrNewEntryID(k tableKey) uint64 {
 	return t.newEntryID(k)
 }
 
-// ownCalleeID returns the id that a session gets for a procedure with the policy single in a realm
-// like Crossbar, and otherwise 0. It is the same on all nodes, but differs in the client's next
-// session, because autobahn-python aborts at an id that it knows from an earlier connection.
-func (t *Tables) ownCalleeID(k tableKey, invoke wamp.Invoke, session uint64) uint64 {
+// ownCalleeID returns the id that a callee gets for a procedure with the policy single in a realm
+// like Crossbar, and otherwise 0. It is the same on all nodes, but differs for each registration.
+// autobahn-python aborts at an id that it knows from an earlier connection, and CppWAMP unregisters
+// an id when it releases an old handle.
+func (t *Tables) ownCalleeID(k tableKey, invoke wamp.Invoke, c *procedures.Callee) uint64 {
 	if invoke != wamp.Single || !t.realms.At(k.realmIndex).LikeCrossbar {
 		return 0
 	}
-	return t.deriveID(k, session)
+	return t.deriveID(k, c.Session, c.Order)
 }
 
 // newEntryID derives an unused id for k.
@@ -43,11 +45,13 @@ func (t *Tables) newEntryID(k tableKey) uint64 {
 	}
 }
 
-func (t *Tables) deriveID(k tableKey, salt uint64) uint64 {
+func (t *Tables) deriveID(k tableKey, salts ...uint64) uint64 {
 	b := t.scratchBuffer[:0]
 	realm := t.realms.At(k.realmIndex).Name
 	b = wire.AppendElementKey(b, k.kind, realm, k.match, k.uri)
-	b = binary.AppendUvarint(b, salt)
+	for _, salt := range salts {
+		b = binary.AppendUvarint(b, salt)
+	}
 	t.scratchBuffer = b
 
 	t.entryIDHMAC.Reset()
