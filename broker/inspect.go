@@ -217,3 +217,13 @@ func (b *Broker) IsRunningRead(token uint64) bool {
 // EventStore returns a worker's event store, which the simulator inspects between two loop
 // iterations.
 func (b *Broker) EventStore() *eventstore.Store { return b.eventRecovery.store }
+
+// IsSettled reports whether a session holds a subscription, and no SUBSCRIBE for it is pending.
+func (b *Broker) IsSettled(slot uint32, id uint64) bool {
+	if !b.subscribers.Has(id, Slot(slot)) {
+		return false
+	}
+
+	t := b.subscriptionsByID.get(id)
+	return !b.core.Proposals.IsPending(session.ProposalKey{RealmIndex: t.realm.Index, Match: t.match, URI: t.topic})
+}

@@ -297,7 +297,7 @@ func (d *Dealer) OnRegister(slot uint32, m *codec.Message) {
 	}
 
 	d.core.AddPendingRequest(slot, route.OpRegister, barrier)
-	d.core.ProposeTableChange(op, p.ProposalID)
+	d.beginChange(slot, p)
 }
 
 // registerErrorText returns the text for a registration that the tables have refused, or "" for the
@@ -336,6 +336,7 @@ func (d *Dealer) OnRegisterApplied(p *session.Proposal, id uint64, err string) {
 
 	s := &d.core.Sessions.BySlot[q.Slot]
 	d.core.RemovePendingRequest(q.Slot, route.OpRegister, p.Op.Barrier)
+	d.endChange(q.Slot, &p.Op)
 	if err != "" {
 		reason := registerErrorText(&p.Op, err)
 		if d.registrations.get(q.Slot, id) != nil {
@@ -402,7 +403,11 @@ func (d *Dealer) OnUnregister(slot uint32, m *codec.Message) {
 	at := len(d.core.Arena)
 	d.core.Arena = codec.AppendUnregistered(d.core.Arena, d.core.Sessions.Receivers[slot].Serializer, m.Request)
 	d.core.Send(slot, at, true)
-	d.unregister(slot, x)
+
+	s := &d.core.Sessions.BySlot[slot]
+	p := d.core.OpenProposal(s.Realm, session.ProposalKey{}, d.unregister(s, x))
+	p.WaitingRequests = append(p.WaitingRequests, session.WaitingRequest{Slot: slot, SessionID: s.ID})
+	d.beginChange(slot, p)
 }
 
 // OnRegistrationRevoked removes a registration that the tables have revoked. The callee is notified
@@ -438,22 +443,22 @@ func (d *Dealer) removeRegistration(s *session.Session, x *registration) registr
 	return d.registrations.remove(s, x)
 }
 
-func (d *Dealer) unregister(slot uint32, x *registration) {
-	s := &d.core.Sessions.BySlot[slot]
+// unregister removes a registration from its session, and returns the change for the tables.
+func (d *Dealer) unregister(s *session.Session, x *registration) route.Op {
 	removed := d.removeRegistration(s, x)
-	d.core.ProposeTableChange(route.Op{
+	return route.Op{
 		Kind:    route.OpUnregister,
 		Realm:   s.Realm.Name,
 		Match:   removed.match,
 		URI:     removed.uri,
 		Session: s.ID,
-	}, 0)
+	}
 }
 
 // UnregisterAll removes all registrations of a session, newest first.
 func (d *Dealer) UnregisterAll(slot uint32) {
-	for d.core.Sessions.BySlot[slot].FirstRegistrationIndex != 0 {
-		d.unregister(slot, &d.registrations.byIndex[d.core.Sessions.BySlot[slot].FirstRegistrationIndex])
+	for s := &d.core.Sessions.BySlot[slot]; s.FirstRegistrationIndex != 0; {
+		d.core.ProposeTableChange(d.unregister(s, &d.registrations.byIndex[s.FirstRegistrationIndex]), 0)
 	}
 }
 
@@ -463,6 +468,7 @@ func (d *Dealer) withdrawPendingRegistrations(slot uint32) {
 	s := &d.core.Sessions.BySlot[slot]
 	pending := d.core.Proposals.BySlot[slot]
 	delete(d.core.Proposals.BySlot, slot)
+	d.forgetChanges(slot)
 	if pending.Registrations == 0 {
 		return
 	}

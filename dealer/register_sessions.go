@@ -126,6 +126,7 @@ func (d *Dealer) PermissionOfRegistration(slot uint32, id uint64) session.Permis
 
 // RevokeRegistration removes a session's registration, and notifies the callee.
 func (d *Dealer) RevokeRegistration(slot uint32, id uint64, reason string) {
-	d.unregister(slot, d.registrations.get(slot, id))
+	op := d.unregister(&d.core.Sessions.BySlot[slot], d.registrations.get(slot, id))
+	d.core.ProposeTableChange(op, 0)
 	d.sendRegistrationRevoked(slot, id, reason)
 }

@@ -10,6 +10,7 @@ const (
 	HasSubscribedFlag OrderFlags = 1 << iota // some subscription may not be in effect yet
 	IsQueuingFlag                            // the session is suspended, or its inbox has messages
 	IsClearingFlag                           // the session is clearing a history
+	IsRegisteringFlag                        // the tables have yet to apply a REGISTER or UNREGISTER of the session
 )
 
 func (s *Session) IsQueuing() bool { return s.OrderFlags&IsQueuingFlag != 0 }

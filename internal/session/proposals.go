@@ -55,8 +55,8 @@ type ProposalKey struct {
 }
 
 // Proposals holds the routing table changes that a worker has sent to the cluster loop and that are
-// not applied yet. Unsubscribe and unregister operations are not tracked, because no client waits
-// for them.
+// not applied yet. Unsubscribe operations and the clean-up of a session are not tracked, because
+// no request waits for them.
 type Proposals struct {
 	lastID           uint64
 	ByID             map[uint64]*Proposal

@@ -114,7 +114,8 @@ func (ib *inboxes) open(slot uint32, reason crossing.Wait) *inbox {
 
 // onArrival takes a message of a session that has OrderFlags, and queues it if it has to wait.
 func (ib *inboxes) onArrival(slot uint32, encoded []byte) {
-	if !ib.session(slot).IsQueuing() && !ib.beginSubscriptionWait(slot, encoded) && !ib.beginClearWait(slot, encoded) {
+	if !ib.session(slot).IsQueuing() && !ib.beginSubscriptionWait(slot, encoded) &&
+		!ib.beginRegistrationWait(slot, encoded) && !ib.beginClearWait(slot, encoded) {
 		ib.worker.onMessage(slot, encoded)
 		return
 	}

@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"bytes"
+
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
@@ -8,7 +10,7 @@ import (
 )
 
 // queuedMessageOverhead is the estimated memory of a queuedMessage without its bytes.
-const queuedMessageOverhead = 96
+const queuedMessageOverhead = 104
 
 // queuedKind is what an inbox needs to know about a message before its turn.
 type queuedKind uint8
@@ -17,9 +19,13 @@ const (
 	queuedOther queuedKind = iota // that includes a message that will be refused
 	queuedCall
 	queuedPublish
-	queuedResponse  // YIELD or ERROR
-	queuedTruncated // the start of an oversized message
-	queuedLast      // it may end the session, so nothing is read after it
+	queuedUnsubscribe
+	queuedUnregister
+	queuedSubscriptionQuery // a call of a meta procedure that reads or changes the subscriptions
+	queuedRegistrationQuery // the same for the registrations
+	queuedResponse          // YIELD or ERROR
+	queuedTruncated         // the start of an oversized message
+	queuedLast              // it may end the session, so nothing is read after it
 
 	// The following concern only their own session.
 	queuedSubscribe
@@ -42,6 +48,14 @@ func queuedKindOf(m *codec.Message) queuedKind {
 		return queuedRegister
 	case m.Type == wamp.Unsubscribe && session.IsPingID(m.ID):
 		return queuedPing
+	case m.Type == wamp.Unsubscribe:
+		return queuedUnsubscribe
+	case m.Type == wamp.Unregister:
+		return queuedUnregister
+	case m.Type == wamp.Call && bytes.HasPrefix(m.URI, []byte("wamp.registration.")):
+		return queuedRegistrationQuery
+	case m.Type == wamp.Call && bytes.HasPrefix(m.URI, []byte("wamp.subscription.")) && string(m.URI) != wamp.ProcedureGetEvents:
+		return queuedSubscriptionQuery
 	case m.Type == wamp.Call && string(m.URI) == wamp.ProcedureRenew && m.Options.Has&codec.OptProgress == 0:
 		return queuedRenewal
 	case m.Type == wamp.Call && !wamp.IsReservedURI(m.URI):
@@ -58,7 +72,8 @@ type queuedMessage struct {
 	kind      queuedKind
 	mayPass   bool // it is a SUBSCRIBE that no other session can observe
 	requestID uint64
-	// permission is set for a queuedPublish, and for a queuedSubscribe that is valid.
+	entryID   uint64 // of a queuedUnsubscribe or queuedUnregister
+	// permission is set for a queuedPublish or queuedCall, and for a queuedSubscribe that is valid.
 	permission session.Permission
 	// waitLimit is the value of subscriptionWait.waitedTime at which it stops waiting, or 0.
 	waitLimit int64
@@ -91,6 +106,10 @@ func (ib *inboxes) classify(slot uint32, encoded []byte) *queuedMessage {
 	queued.requestID = m.Request
 
 	switch queued.kind {
+	case queuedUnsubscribe, queuedUnregister:
+		queued.entryID = m.ID
+	case queuedCall:
+		queued.permission = session.Permission{Action: auth.Call, Match: wamp.Exact, URI: string(m.URI)}
 	case queuedPublish:
 		queued.permission = session.Permission{Action: auth.Publish, Match: wamp.Exact, URI: string(m.URI)}
 	case queuedSubscribe:

@@ -9,7 +9,8 @@ import (
 )
 
 // A PUBLISH or CALL waits in its session's inbox until the earlier subscriptions are in effect, so
-// that the session gets the events that the request causes.
+// that the session gets the events that the request causes. So do the meta procedures for
+// subscriptions, and an UNSUBSCRIBE that may concern one of them.
 //
 // The waits do not add up, for two reasons. The worker keeps reading the connection, and all
 // waiting for subscriptions since a request's arrival counts towards its limit. And a SUBSCRIBE
@@ -56,7 +57,14 @@ func (in *inbox) endSubscriptionWaits() {
 	}
 }
 
-func (k queuedKind) awaitsSubscriptions() bool { return k == queuedCall || k == queuedPublish }
+// dependsOnSubscriptions reports whether the result of a message can depend on the subscriptions
+// that its session is starting.
+func (ib *inboxes) dependsOnSubscriptions(slot uint32, m *queuedMessage) bool {
+	if m.kind == queuedUnsubscribe {
+		return !ib.worker.broker.IsSettled(slot, m.entryID)
+	}
+	return m.kind == queuedCall || m.kind == queuedPublish || m.kind == queuedSubscriptionQuery
+}
 
 // hasStartingSubscriptions reports whether a session has subscriptions for which its requests wait.
 func (ib *inboxes) hasStartingSubscriptions(slot uint32) bool {
@@ -96,7 +104,7 @@ func (ib *inboxes) beginSubscriptionWait(slot uint32, encoded []byte) bool {
 	case !ib.hasStartingSubscriptions(slot):
 		s.OrderFlags &^= session.HasSubscribedFlag
 		return false
-	case !ib.kindOf(slot, encoded).awaitsSubscriptions():
+	case !ib.dependsOnSubscriptions(slot, ib.classify(slot, encoded)):
 		return false
 	case !ib.bytes.Fits(s.PoolOwner(), int64(len(encoded))):
 		ib.worker.core.Stats.NearWaitTimeouts++
@@ -109,7 +117,13 @@ func (ib *inboxes) beginSubscriptionWait(slot uint32, encoded []byte) bool {
 
 func (ib *inboxes) firstMustWait(b *inbox) bool {
 	m := b.messages[0]
-	if !m.kind.awaitsSubscriptions() || m.waitLimit == 0 {
+	if m.waitLimit == 0 {
+		return false
+	}
+	if ib.awaitsRegistrations(b.slot, m, b.waitedBefore < m.waitLimit) {
+		return true
+	}
+	if !ib.dependsOnSubscriptions(b.slot, m) {
 		return false
 	}
 
@@ -132,7 +146,9 @@ func (ib *inboxes) awaitSubscriptions(b *inbox, wasWaiting bool) {
 	b.isWaiting = true
 	b.waitingFrom = w.core.Now
 
-	if at := w.core.Now + b.messages[0].waitLimit - b.waitedBefore; b.timerAt == 0 || at < b.timerAt {
+	// A wait for a registration can outlast the limit.
+	at := w.core.Now + b.messages[0].waitLimit - b.waitedBefore
+	if at > w.core.Now && (b.timerAt == 0 || at < b.timerAt) {
 		b.timerAt = at
 		ib.setTimer(session.SubscriptionWaitTimer, b.slot, at)
 	}

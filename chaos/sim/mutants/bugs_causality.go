@@ -47,8 +47,8 @@ var causalityMutants = []mutant{
 	},
 	{
 		"internal/worker/inbox_subscriptions.go",
-		"return k == queuedCall || k == queuedPublish",
-		"return k == queuedPublish",
+		"return m.kind == queuedCall || m.kind == queuedPublish",
+		"return m.kind == queuedPublish",
 		"causality: a CALL passes its session's SUBSCRIBE",
 	},
 	{
