@@ -152,6 +152,41 @@ func TestRateLimitClosesSessionAfterGrace(t *testing.T) {
 	}
 }
 
+func TestLargePublicationsCountTowardsTheRate(t *testing.T) {
+	for _, c := range []struct{ payloadKiB, wantPerMinute int }{{3, 6000}, {13, 600}, {103, 60}, {1003, 6}} {
+		client := newRateLimitedClient(t, "rated") // 100 per second
+		message := `[16,1,{},"a.b",["` + strings.Repeat("x", c.payloadKiB<<10) + `"]]`
+
+		sent := 0
+		for end := client.now + int64(time.Minute); client.now < end; client.advance(10 * time.Millisecond) {
+			for ; !client.paused && sent <= 2*c.wantPerMinute; sent++ {
+				client.send(message)
+			}
+		}
+
+		if sent < c.wantPerMinute || sent > c.wantPerMinute*102/100+1 {
+			t.Errorf("%d publications of %d KiB in a minute, want about %d", sent, c.payloadKiB, c.wantPerMinute)
+		}
+	}
+}
+
+func TestPauseForLargePublicationsNeverEndsTheSession(t *testing.T) {
+	c := newRateLimitedClient(t, "rated")
+	c.Worker.SetRateGrace(int64(time.Second))
+	message := `[16,1,{},"a.b",["` + strings.Repeat("x", 500<<10) + `"]]`
+
+	for end := c.now + int64(time.Minute); c.now < end && !c.closed; c.advance(50 * time.Millisecond) {
+		if !c.paused {
+			c.send(publishMessage)
+			c.send(message)
+		}
+	}
+
+	if c.closed || c.pauses < 10 {
+		t.Errorf("closed: %v, after %d pauses, want an open session that was paused after each", c.closed, c.pauses)
+	}
+}
+
 // TestTableChangesCostMoreRate checks that changes that are replicated to every node count more
 // against the rate.
 func TestTableChangesCostMoreRate(t *testing.T) {
