@@ -38,6 +38,12 @@ var foreignWords = map[string]bool{
 	"mod_lbmethod_byrequests": true,
 }
 
+// removedNames are no longer in the program. Only the changelog names them, in its upgrade steps.
+var removedNames = strings.NewReplacer(
+	"`reload_keeps_grants`", "", "`drain_closes_first`", "", "`failing_callee`", "", "`link_unencrypted`", "",
+	"`limits.kept_topic_bytes`", "",
+)
+
 // programNames are the names that a page may use.
 type programNames struct {
 	flags   map[string]bool // of all commands
@@ -54,7 +60,12 @@ func TestPageNames(t *testing.T) {
 			len(known.flags), len(known.options))
 	}
 	for _, page := range files(t, func(path string) bool { return strings.HasSuffix(path, ".md") }) {
-		for _, fault := range known.faults(read(t, page)) {
+		text := read(t, page)
+		if page == "docs/CHANGELOG.md" {
+			text = removedNames.Replace(text)
+		}
+
+		for _, fault := range known.faults(text) {
 			t.Errorf("%s does not match the source: %s", page, fault)
 		}
 	}
