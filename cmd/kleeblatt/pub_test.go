@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"io"
 	"net"
 	"strings"
@@ -72,5 +73,24 @@ func TestPubReportsRefusal(t *testing.T) {
 	}
 	if !strings.Contains(stderr, wamp.ErrInvalidURI) {
 		t.Errorf("pub printed %q, want the node's error", stderr)
+	}
+}
+
+func TestInterruptedPubFails(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	// The only node takes the event, and never acknowledges it.
+	ctx, interrupt := context.WithCancel(t.Context())
+	go func() {
+		serveWithoutDisks(listener)
+		interrupt()
+	}()
+
+	if status, _, _ := ask(ctx, "pub", "--url", "rs://"+listener.Addr().String(), "com.x"); status != exitFailed {
+		t.Errorf("pub exited with %d without an acknowledgement, want %d", status, exitFailed)
 	}
 }

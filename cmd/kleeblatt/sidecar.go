@@ -44,12 +44,11 @@ func runSidecar(ctx context.Context, args []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	defer s.Close()
 
 	log.Info("the sidecar is listening", "url", s.URL())
 	notifySystemd("READY=1")
 	<-ctx.Done()
-	return nil
+	return s.Close()
 }
 
 func sidecarConfig(args []string, io stdio) (cfg sidecar.Config, err error) {

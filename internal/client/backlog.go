@@ -14,8 +14,9 @@ import (
 //     publishers down.
 //   - If a response or a call may arrive, it reads up to Config.MaxQueuedBytes, because the slow
 //     handler may be waiting for that response.
-//   - At that limit, it waits while the handlers advance. If they do not, the waiting requests fail
-//     with ErrHandlerStuck, which lets such a handler continue. No message is dropped for that.
+//   - At that limit, the reader is stalled, and publications stop waiting for their responses. If
+//     the handlers still do not advance, the other requests fail with ErrHandlerStuck, which lets
+//     such a handler continue. No message is dropped for that.
 
 const (
 	// A backlog is small while it is below both of these limits.
@@ -50,6 +51,7 @@ type backlog struct {
 	responseWaiters atomic.Int32
 	waitingReaders  atomic.Int32
 	stuckSignal     atomic.Pointer[chan struct{}] // closed while isStuck is set
+	stalledSignal   atomic.Pointer[chan struct{}] // closed while a reader waits at maxBytes; changed under mu
 
 	mu             sync.Mutex
 	readers        map[chan struct{}]bool // the channels that wake the waiting readers
@@ -62,7 +64,25 @@ type backlog struct {
 func newBacklog(maxBytes int) *backlog {
 	b := &backlog{maxBytes: int64(maxBytes), readers: map[chan struct{}]bool{}}
 	b.stuckSignal.Store(new(make(chan struct{})))
+	b.stalledSignal.Store(new(make(chan struct{})))
 	return b
+}
+
+// stalled returns a channel that is closed when a reader waits because the backlog is full. No
+// response can arrive then.
+func (b *backlog) stalled() <-chan struct{} { return *b.stalledSignal.Load() }
+
+// updateStalled keeps the channel of stalled up to date. b.mu is held.
+func (b *backlog) updateStalled() {
+	signal := *b.stalledSignal.Load()
+	isStalled := b.waitingReaders.Load() > 0 && b.isFull()
+	switch {
+	case isStalled == isClosed(signal):
+	case isStalled:
+		close(signal)
+	default:
+		b.stalledSignal.Store(new(make(chan struct{})))
+	}
 }
 
 func (b *backlog) isFull() bool { return b.bytes.Load() >= b.maxBytes }
@@ -86,6 +106,7 @@ func (b *backlog) remove(bytes int) {
 
 	b.mu.Lock()
 	b.restartTimeout()
+	b.updateStalled()
 	b.mu.Unlock()
 	b.wakeReaders()
 }
@@ -132,6 +153,7 @@ func (b *backlog) removeReader(reader chan struct{}) {
 	if b.waitingReaders.Add(-1) == 0 && b.isStuck {
 		b.restartTimeout()
 	}
+	b.updateStalled()
 }
 
 // restartTimeout gives the handlers a new period in which to advance. b.mu is held.
@@ -150,11 +172,12 @@ func (b *backlog) restartTimeout() {
 	}
 }
 
-// failRequestsIfStuck fails the waiting requests if the timeout has expired, and later ones until a
-// handler advances. It returns the rest of the timeout.
-func (b *backlog) failRequestsIfStuck() (remaining time.Duration) {
+// stall is called by a reader that waits at a full backlog. If the timeout has expired, it fails
+// the waiting requests, and later ones until a handler advances. It returns the rest of the timeout.
+func (b *backlog) stall() (remaining time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.updateStalled()
 
 	remaining = b.currentTimeout - time.Since(b.idleSince)
 	if remaining <= 0 && !b.isStuck && b.responseWaiters.Load() > 0 && b.isFull() {
@@ -190,7 +213,7 @@ func (s *session) awaitQueueCapacity() error {
 	for !s.mayQueue() {
 		delay := writerCheckInterval
 		if b.isFull() {
-			if remaining := b.failRequestsIfStuck(); remaining > 0 {
+			if remaining := b.stall(); remaining > 0 {
 				delay = min(delay, remaining)
 			} else if s.writer.blockedFor() >= defaultStuckHandler {
 				return ErrBlockedBothWays

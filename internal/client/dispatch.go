@@ -31,6 +31,11 @@ func (c *Client) runDispatcher() {
 
 	hasEnded = true
 	c.callbacks.close()
+
+	c.mu.Lock()
+	c.failPublications(c.Err())
+	c.mu.Unlock()
+
 	if err := c.Err(); errors.Is(err, ErrSignedOut) {
 		c.notifyNow(Notice{Kind: SignedOut, Err: err})
 	}

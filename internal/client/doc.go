@@ -25,6 +25,17 @@
 // the session's queue (send.go). Concurrent messages leave in one write (batch.go). The lock order
 // is session.writer, Client.mu, session.mu.
 //
+// # Publications
+//
+// All publications that request a response share one queue, with or without retries
+// (publish_queue.go). It keeps their order across sessions, and records the failures that no caller
+// receives. Their callers wait for the response, or only for the write (publish_wait.go). A
+// publication that requests no response bypasses the queue if a session can take it at once
+// (publish_direct.go).
+//
+// [Client.Close] has two phases (close.go). It first stops the callbacks and refuses requests, but
+// keeps reconnecting until the queue is empty. It then sends GOODBYE, and ends the client's context.
+//
 // # A lost connection
 //
 // A call or an acknowledged publication in flight fails with [ErrLost], because it may have
@@ -36,7 +47,7 @@
 //
 // Subscriptions with [SubscribeOptions].Keep are resumed: the router replays the events that the
 // client has missed, and reports gaps. The state machines for this and for Once are in
-// internal/client/resume; keep.go and publish.go connect them to the sessions.
+// internal/client/resume; keep.go and publish_queue.go connect them to the sessions.
 //
 // Requests are validated before they are sent (validate.go). One that still makes the router end
 // the session is not repeated (blame.go), and none is sent after the client's user has changed

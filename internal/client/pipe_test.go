@@ -3,12 +3,12 @@ package client
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +31,8 @@ type mockNode struct {
 	conn       net.Conn
 	received   chan string
 	beforePong chan string // messages that are in flight until the next pong
+	// ignoresPings keeps the node reading while the client does not, because a pong would block.
+	ignoresPings *atomic.Bool
 }
 
 const (
@@ -90,7 +92,7 @@ func (s *scene) join(details string) *line {
 func (s *scene) accept(details string, drains bool) *mockNode {
 	s.Helper()
 	l := s.join(details)
-	p := &mockNode{s, l.Conn, make(chan string, 10000), make(chan string, 10)}
+	p := &mockNode{s, l.Conn, make(chan string, 10000), make(chan string, 10), new(atomic.Bool)}
 	go func() {
 		for {
 			var h [rawHeaderSize]byte
@@ -99,6 +101,9 @@ func (s *scene) accept(details string, drains bool) *mockNode {
 			}
 			b := make([]byte, int(h[1])<<16|int(h[2])<<8|int(h[3]))
 			io.ReadFull(l.in, b)
+			if h[0] == rawPingFrame && p.ignoresPings.Load() {
+				continue
+			}
 			if h[0] == rawPingFrame {
 				for len(p.beforePong) > 0 {
 					p.conn.Write(appendRawSocketFrame(nil, rawMessageFrame, []byte(<-p.beforePong)))
@@ -197,15 +202,19 @@ func (n *mockNode) expect(pattern string) (request int) {
 	expression := strings.NewReplacer("#", `\d+`, "…", ".*").Replace(regexp.QuoteMeta(pattern))
 	if strings.Contains(pattern, "$") {
 		expression = strings.NewReplacer(`\$owner`, n.c.ownerToken,
-			`\$stream`, n.c.onceSequenceName).Replace(expression)
+			`\$stream`, n.c.publications.sequenceName).Replace(expression)
 	}
 	if !regexp.MustCompile("^" + expression + "$").MatchString(got) {
 		n.Fatalf("the client sent %s, want %s", got, pattern)
 	}
-	var head []any
-	json.Unmarshal([]byte(got), &head)
-	id, _ := head[1].(float64)
-	return int(id)
+	return requestOf(got)
+}
+
+// requestOf returns the second element of a message, or 0 unless that is a number.
+func requestOf(message string) (request int) {
+	var messageType int
+	fmt.Sscanf(message, "[%d,%d", &messageType, &request)
+	return request
 }
 
 // idle asserts that the client has sent nothing more by now.

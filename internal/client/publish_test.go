@@ -100,7 +100,7 @@ func TestOnlyADeadlineWithdrawsAPublicationDuringAReconnect(t *testing.T) {
 
 		p = s.accept(newRouter, false)
 		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",1]},"once"]`)
-		p.expect(`[16,#,{"acknowledge":true},"plain"]`)
+		p.expect(`[16,#,{},"plain"]`)
 		p.expect(`[16,#,{"acknowledge":true},"acknowledged"]`)
 		p.expect(`[16,#,{},"later"]`)
 		p.idle()
@@ -169,7 +169,7 @@ func TestPlannedMoveFlushesBeforePublishing(t *testing.T) {
 				p.idle()
 				next.idle()
 				end(p, request)
-				next.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",2],"x_after":"r1"},"b"]`)
+				next.acknowledge(next.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",2],"x_after":"r1"},"b"]`))
 				next.expect(`[16,#,{},"c"]`)
 				s.succeeds(plain)
 			})
@@ -183,7 +183,7 @@ func TestEveryPublishOptionDiffersFromTheDefault(t *testing.T) {
 	for _, options := range []any{&o, &o.Eligible, &o.Exclude} {
 		for field, value := range reflect.ValueOf(options).Elem().Fields() {
 			switch field.Name {
-			case "Acknowledge", "Once", "NoWait", "OnUnawaited", "RawOptions", "Eligible", "Exclude":
+			case "Acknowledge", "Once", "NoWait", "RawOptions", "Eligible", "Exclude":
 				continue
 			}
 			switch value.Kind() {

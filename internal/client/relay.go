@@ -154,36 +154,36 @@ func (r *Relay) unlockWriter(s *session) {
 // unacknowledged. Unless it fails, onResponse gets the outcome, and must not block.
 func (r *Relay) Publish(m *codec.Message, onResponse func(publication uint64, err error)) error {
 	c := r.client
-	pub := &oncePublication{
-		topic:   string(m.URI),
-		payload: clonePayload(c.cfg.Serializer, m.Payload).Payload,
-		options: relayedPublishOptions(m),
+	message := publishMessage{
+		topic:      string(m.URI),
+		payload:    clonePayload(c.cfg.Serializer, m.Payload).Payload,
+		options:    relayedPublishOptions(m),
+		serializer: c.cfg.Serializer,
 	}
-	pub.response.onDone = onResponse
+	pub := &publication{publishMessage: message, retries: true, onDone: onResponse, listBytes: len(m.Dict)}
 	if pub.options.Retain {
 		c.recordValue(pub.topic, pub.payload, pub.options)
 	}
 
-	tryToQueue := func() bool {
-		c.wantsToPublish = true
-		if c.oncePublisher.Add(pub, len(m.URI)+len(m.Dict)+len(m.Payload.Raw)) != nil {
+	tryToQueue := func(isStalled bool) bool {
+		if c.Err() != nil || c.enqueuePublication(pub, isStalled) != nil {
 			return false
 		}
-		c.latestUnawaited.Store(pub)
-		c.sendDueOncePublications()
+		c.publications.makeCallsFollow(pub)
+		c.sendDuePublications(false)
 		return true
 	}
 
 	r.deferWrites(c.currentSession())
 	c.mu.Lock()
-	isQueued := tryToQueue()
+	isQueued := tryToQueue(isClosed(c.backlog.stalled()))
 	c.mu.Unlock()
 	if isQueued {
 		return nil
 	}
 
 	r.Flush()
-	return c.awaitOnceProgress(c.ctx, tryToQueue)
+	return c.awaitQueue(c.ctx, false, tryToQueue)
 }
 
 // relayedPublishOptions copies the options of a PUBLISH, except for those that Once replaces.
@@ -267,7 +267,7 @@ func (r *Relay) Call(m *codec.Message, onResponse func(*codec.Message, error)) (
 func (r *Relay) awaitSessionForCall(procedure string) (*session, error) {
 	c := r.client
 	s := c.currentSession()
-	mayWait := s == nil || c.latestUnawaited.Load() != nil || s.restoreState.hasLost(procedure)
+	mayWait := s == nil || c.publications.latestUnawaited.Load() != nil || s.restoreState.hasLost(procedure)
 	if !mayWait {
 		return s, nil
 	}
@@ -533,11 +533,20 @@ func (r *Relay) AwaitPublications() (unacknowledged int) {
 	})
 	defer unregister.Stop()
 
-	c.awaitOnceProgress(c.ctx, func() bool {
-		unacknowledged = c.oncePublisher.Len()
-		return unacknowledged == 0
-	})
-	return unacknowledged
+	q := &c.publications
+	c.awaitQueue(c.ctx, false, func(bool) bool { return q.Len() == 0 })
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return q.Len() + q.lostCount
+}
+
+// AnsweredPublications returns the number of publications that have ended. Any goroutine may call
+// it.
+func (r *Relay) AnsweredPublications() uint64 {
+	r.client.mu.Lock()
+	defer r.client.mu.Unlock()
+	return r.client.publications.endedCount
 }
 
 // Close is like Client.Close.

@@ -78,7 +78,7 @@ func (s *session) repeatValues() {
 			s.repeatValue(t.value)
 		}
 	}
-	c.sendDueOncePublications()
+	c.sendDuePublications(false)
 }
 
 // repeatValue queues a publication with Once, and reports its failure as Refused. The caller holds
@@ -87,18 +87,15 @@ func (s *session) repeatValue(v *retainedValue) {
 	c := s.client
 	options := *v.options
 	options.Acknowledge = true
-	pub := &oncePublication{topic: v.topic, payload: v.payload, options: &options, response: c.newPublishResponse()}
+	reportFailure := func(_ uint64, err error) {
+		if err != nil && c.checkOpen() == nil {
+			c.goroutines.Go(func() { c.notify(Notice{Kind: Refused, Name: v.topic, URL: s.url, Err: err}) })
+		}
+	}
 
-	c.wantsToPublish = true
-	err := c.oncePublisher.Add(pub, len(v.topic)+len(v.payload.Raw)+len(options.ExtraOptions.Raw))
-	c.goroutines.Go(func() {
-		if err == nil {
-			_, err = c.awaitPublished(c.ctx, &pub.response)
-		}
-		if err != nil && !c.isClosing() {
-			c.notify(Notice{Kind: Refused, Name: v.topic, URL: s.url, Err: err})
-		}
-	})
+	message := publishMessage{topic: v.topic, payload: v.payload, options: &options, serializer: s.serializer}
+	err := c.enqueuePublication(&publication{publishMessage: message, retries: true, onDone: reportFailure}, false)
+	reportFailure(0, err)
 }
 
 // claimEqualTestament reports whether s has restored a testament that is equal to t, which then

@@ -22,13 +22,17 @@ const (
 	defaultSuspectRefresh = 30 * time.Second
 )
 
+// DefaultClosePatience is enough to notice a silent node, and to reach another.
+const DefaultClosePatience = 15 * time.Second
+
 // Timers holds the durations that the client specification fixes, so that tests can shorten them.
 // Zero selects the default.
 type Timers struct {
 	MaxBackoff time.Duration // an upper bound on the pause before any retry; the default is none
 	HeadStart  time.Duration // how long a planned move waits for a URL before it tries the next one too
 
-	StuckHandler time.Duration // how long requests wait behind a full backlog from which no message is taken
+	StuckHandler  time.Duration // how long requests wait behind a full backlog from which no message is taken
+	ClosePatience time.Duration // how long Close waits for the next response to a publication
 
 	StepTimeout    time.Duration // the first timeout of a step of a resumable call
 	GiveUpAfter    time.Duration // how long a caller retries an open, or waits for an absent callee
@@ -59,6 +63,7 @@ func timersOf(ctx context.Context) Timers {
 		MaxBackoff:          t.MaxBackoff,
 		HeadStart:           cmp.Or(t.HeadStart, defaultHeadStart),
 		StuckHandler:        cmp.Or(t.StuckHandler, defaultStuckHandler),
+		ClosePatience:       cmp.Or(t.ClosePatience, DefaultClosePatience),
 		StepTimeout:         cmp.Or(t.StepTimeout, defaultStepTimeout),
 		GiveUpAfter:         cmp.Or(t.GiveUpAfter, defaultGiveUpTime),
 		Keepalive:           cmp.Or(t.Keepalive, defaultKeepalive),

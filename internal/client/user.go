@@ -34,10 +34,15 @@ func (c *Client) AuthID() string {
 // awaitSessionInEpoch is like awaitSession, but fails if the user has changed since epoch.
 func (c *Client) awaitSessionInEpoch(ctx context.Context, epoch UserEpoch) (*session, error) {
 	s, err := c.awaitSession(ctx)
-	if err == nil && s.userEpoch != epoch {
+	switch {
+	case err != nil:
+		return nil, err
+	case c.isFinishing(): // the session is only for the last publications
+		return nil, c.checkOpen()
+	case s.userEpoch != epoch:
 		return nil, ErrUserChanged
 	}
-	return s, err
+	return s, nil
 }
 
 // adoptUser records the user of the new session s, and ends the previous user's requests if it is
@@ -57,8 +62,8 @@ func (c *Client) adoptUser(s *session) {
 // dropUserState fails the unconfirmed requests and the memberships with err. Confirmed
 // subscriptions and registrations stay, because the router authorizes them again. c.mu is held.
 func (c *Client) dropUserState(s *session, err error) {
-	c.failOncePublications(err)
-	c.onceSequenceName = NewSecret()
+	c.failPublications(err)
+	c.publications.sequenceName = NewSecret()
 	c.keptSubscriber.ForgetSessions()
 
 	for _, sub := range slices.Clone(c.subscriptions) {

@@ -108,6 +108,10 @@
 //		err := c.Publish(ctx, "com.example.rows", &client.PublishOptions{NoWait: true}, row)
 //		...
 //	}
+//	err := c.Flush(ctx)
+//
+// [Client.Flush] waits for the acknowledgments, and returns the first failure. [Client.Close] does
+// so too. A program that exits without either usually loses the last events of a long loop.
 //
 // A router without x_resume cannot drop duplicates. With such a router, a publication whose outcome
 // is unknown fails with [ErrLost].
@@ -150,15 +154,17 @@
 //   - Events, presence changes and progressive results are queued for their handlers. The client
 //     stops reading from its node at 1,024 of them or 16 MiB. While it has a pending request or a
 //     registration, it reads up to 128 MiB ([Options.MaxQueuedBytes]).
-//   - If no handler takes a message from that full queue for 9 s, requests fail with
-//     [ErrMayHaveRun] until one does. If a handler was waiting for such a request, its next ones
-//     fail sooner while the queue stays full. If the node does not read either, the client
-//     reconnects.
+//   - While that queue is full, Publish returns when the event is sent, and Flush reports a
+//     failure. If no handler takes a message for 9 s, other requests fail with [ErrMayHaveRun]
+//     until one does. If a handler was waiting for such a request, its next ones fail sooner while
+//     the queue stays full. If the node does not read either, the client reconnects.
 //   - Up to 16 MiB of publications may be unacknowledged, of which each counts 64 bytes more than
-//     its size. Further ones fail with [ErrQueueFull].
-//   - With NoOnce, up to 16 MiB of publications are queued for hooks and for contexts that are
-//     done, while the client reconnects or the node does not read. Further ones fail with
-//     [ErrNotSent], except that those with a canceled context wait for a node that does not read.
+//     its size. Those made while the queue of received messages is full may take another 128 MiB.
+//     Further ones fail with [ErrQueueFull]. With NoOnce they wait instead, unless they come from
+//     a hook or their context is done.
+//   - With NoOnce and NoWait, up to 16 MiB of publications are queued for hooks and for contexts
+//     that are done while the node does not read. Further ones fail with [ErrNotSent], except that
+//     those with a canceled context wait.
 //   - During a drain, up to 16 MiB of events are queued while the old session delivers its last
 //     ones.
 //   - The client handles up to 1,024 calls concurrently. Further callers receive

@@ -10,7 +10,17 @@ import (
 	"time"
 )
 
-var features = []string{"streams", "outbox", "not_recorded", "sync", "volatile", "scram", "wampcra", "cryptosign"}
+var features = []string{
+	"streams",
+	"outbox",
+	"not_recorded",
+	"sync",
+	"volatile",
+	"scram",
+	"wampcra",
+	"cryptosign",
+	"flush",
+}
 
 // A command is one line from the runner. Each operation uses some of the fields.
 type command struct {
@@ -26,6 +36,7 @@ type command struct {
 	Background bool
 	Auth       credentials
 	Timers     map[string]millis
+	Timeout    millis
 
 	HideErrors *bool `json:"hide_errors"`
 

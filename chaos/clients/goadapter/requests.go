@@ -71,7 +71,7 @@ var (
 func isTrue(option *bool) bool  { return option != nil && *option }
 func isFalse(option *bool) bool { return option != nil && !*option }
 
-func (s *session) publish(c *command) error {
+func (s *session) publish(ctx context.Context, c *command) error {
 	o := &c.Options
 	options := &client.PublishOptions{
 		Once:      isTrue(o.Once),
@@ -86,10 +86,10 @@ func (s *session) publish(c *command) error {
 		options.Eligible = client.ByUser(o.EligibleAuthID...)
 	}
 	if isTrue(o.Acknowledge) {
-		_, err := s.client.PublishAcknowledged(s.ctx, c.Topic, options, importPayload(c)...)
+		_, err := s.client.PublishAcknowledged(ctx, c.Topic, options, importPayload(c)...)
 		return err
 	}
-	return s.client.Publish(s.ctx, c.Topic, options, importPayload(c)...)
+	return s.client.Publish(ctx, c.Topic, options, importPayload(c)...)
 }
 
 func (s *session) subscribe(ctx context.Context, c *command) (fields, error) {
@@ -130,7 +130,7 @@ func (s *session) relayEvent(id int, relay command, e *client.Event) {
 		options := &client.CallOptions{Idempotent: relay.Options.Idempotent}
 		_, err = s.client.Call(s.ctx, relay.Procedure, options, importPayload(&relay)...)
 	} else {
-		err = s.publish(&relay)
+		err = s.publish(s.ctx, &relay)
 	}
 
 	outcome := exportPayload(e.Values)

@@ -22,9 +22,9 @@ type credentials struct {
 // A session is one client.
 type session struct {
 	*adapter
-	id              int
-	client          *client.Client
-	publishSequence taskSequence // Publish blocks, so concurrent calls would have no order
+	id          int
+	client      *client.Client
+	lastStarted chan struct{} // closed when the latest task of inPublishingOrder has reached the library
 
 	targetIDsMu sync.Mutex
 	// The subscriptions, registrations and rooms by URI, because a notice identifies them by that.
@@ -64,7 +64,7 @@ func timersOf(c *command) engine.Timers {
 		ReadHoldTime: timer("read"), DrainQuietTime: timer("quiet"), OutboxRecordTimeout: timer("record"),
 		MinKeepFor:   time.Millisecond,
 		SyncPatience: timer("patience"), SyncHole: timer("hole"), SyncSuspectRefresh: timer("suspect_refresh"),
-		HeadStart: timer("head_start"),
+		HeadStart: timer("head_start"), ClosePatience: timer("close"),
 	}
 }
 
@@ -129,9 +129,13 @@ func (s *session) addTargetWithURI(id int, name string, o operations, endOp stri
 func (s *session) startCommand(c *command) task {
 	switch c.Op {
 	case "close":
-		return func() (fields, error) { return nil, s.close() }
+		return s.inPublishingOrder(c, c.Timeout, s.client.CloseContext)
+	case "flush":
+		return s.inPublishingOrder(c, c.Timeout, s.client.Flush)
+	case "drain":
+		return s.inPublishingOrder(c, c.Timeout, s.drain)
 	case "publish":
-		return s.publishSequence.enqueue(func() (fields, error) { return nil, s.publish(c) })
+		return s.inPublishingOrder(c, c.Options.Timeout, func(ctx context.Context) error { return s.publish(ctx, c) })
 	case "subscribe":
 		return s.cancelable(c, func(ctx context.Context) (fields, error) { return s.subscribe(ctx, c) })
 	case "call":
@@ -156,10 +160,10 @@ func (s *session) startCommand(c *command) task {
 	return unknownOp(c)
 }
 
-func (s *session) close() error {
-	err := s.client.Close()
-	if errors.Is(err, client.ErrClosed) {
-		return nil
+// drain succeeds at its timeout, as the adapter protocol requires.
+func (s *session) drain(ctx context.Context) error {
+	if err := s.client.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		return err
 	}
-	return err
+	return nil
 }

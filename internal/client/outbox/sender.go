@@ -22,6 +22,9 @@ const maxFailureTextBytes = 1 << 10
 func (b *Box) runSendLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		conn, err := b.client.AwaitConnection(ctx, b.client.UserEpoch())
+		if errors.Is(err, client.ErrClosed) {
+			return
+		}
 		if err != nil { // ctx has ended, or the user has changed, which checkUser reports
 			continue
 		}

@@ -22,11 +22,14 @@
 // The program's goroutine waits while the relay has too many unacknowledged publications, while a
 // call has no session, and while too many responses are outstanding. Its input then fills up, and
 // the loop stops reading. In the other direction, full output blocks the dispatcher, the client's
-// backlog fills up, and the client stops reading from its node.
+// backlog fills up, and the client stops reading from its node. No acknowledgement arrives then,
+// so the relay takes up to 128 MiB of further publications. Otherwise a program that publishes for
+// each event would block itself.
 //
 // # The end of a session
 //
 // program.end sends the reason, and nothing after it. The publications that the program has sent
-// before its connection closes are still forwarded, and the relay ends when they are acknowledged
-// or Config.OutageTimeout has passed.
+// before its connection closes are still forwarded, and the relay ends when they are acknowledged.
+// It gives up after Config.OutageTimeout without an acknowledgement, or in a shutdown after
+// Config.ShutdownPatience.
 package sidecar

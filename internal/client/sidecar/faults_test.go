@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -203,4 +204,77 @@ func TestCloseEndsTheSessions(t *testing.T) {
 	p.send(`[6,{},"wamp.close.goodbye_and_out"]`)
 	<-closed
 	b.direct().awaitResult("wamp.session.count", ",[1]]")
+}
+
+func TestCloseFailsIfPublicationsAreLost(t *testing.T) {
+	b := startBench(t, "", Config{ShutdownPatience: 100 * time.Millisecond})
+	p := b.program()
+	b.disconnect()
+	p.send(`[16,1,{},"com.a",["last"]]`)
+	p.request(`[34,2,1]`, `[8,34,2,*`) // the sidecar has then read the publication
+	p.conn.Close()
+
+	if err := b.sidecar.Close(); err == nil {
+		t.Error("Close returned nil, although a publication has reached no node")
+	}
+}
+
+// The node takes much longer for all publications than the sidecar waits for one.
+func TestCloseWaitsForAThrottlingNode(t *testing.T) {
+	const count = 400
+	b := startBench(t, "limits: {rate: 100}", Config{ShutdownPatience: 2 * time.Second})
+	p, subscriber := b.program(), b.direct()
+	subscriber.request(`[32,1,{},"com.a"]`, `[33,1,$sub]`)
+	for i := range count {
+		p.send(`[16,1,{},"com.a",[%d]]`, i)
+	}
+	p.request(`[34,2,1]`, `[8,34,2,*`)
+	p.conn.Close()
+
+	if err := b.sidecar.Close(); err != nil {
+		t.Errorf("Close returned %v, want nil", err)
+	}
+	for i := range count {
+		subscriber.expect(fmt.Sprintf(`[36,$sub,*,[%d]]`, i))
+	}
+}
+
+func TestGoodbyeIsNotConfirmedIfPublicationsAreLost(t *testing.T) {
+	b := startBench(t, "", Config{OutageTimeout: 300 * time.Millisecond})
+	p := b.program()
+	b.disconnect()
+
+	p.send(`[16,1,{},"com.a",["last"]]`)
+	p.send(`[6,{},"wamp.close.close_realm"]`)
+
+	p.expect(`[6,*,"wamp.error.network_failure"]`)
+}
+
+// The program reads nothing while it writes, and the acknowledgements are behind the burst.
+func TestAProgramThatPublishesForEachEventSurvivesABurst(t *testing.T) {
+	const count, copies = 200, 4
+	cfg := Config{}
+	cfg.Client.MaxQueuedBytes = 64 << 10
+	b := startBench(t, "", cfg)
+	p, publisher := b.program(), b.direct()
+	p.request(`[32,1,{},"com.in"]`, `[33,1,*]`)
+
+	text := strings.Repeat("x", 100<<10)
+	go func() {
+		for range count {
+			publisher.write(fmt.Appendf(nil, `[16,1,{},"com.in",[%q]]`, text))
+		}
+	}()
+
+	response := fmt.Appendf(nil, `[16,1,{},"com.out",[%q]]`, text)
+	for i := range count {
+		_, err := p.read()
+		for range copies {
+			err = errors.Join(err, p.write(response))
+		}
+		if err != nil {
+			t.Fatalf("handling the event %d: %v", i, err)
+		}
+	}
+	p.request(`[6,{},"wamp.close.close_realm"]`, `[6,*,"wamp.close.goodbye_and_out"]`)
 }

@@ -88,15 +88,30 @@ func (p *program) run() {
 	if p.conn.hasStalled.Load() {
 		p.log(slog.LevelWarn, "disconnected a program that has stopped reading its messages")
 	}
-	if lost := p.relay.AwaitPublications(); lost > 0 {
-		p.log(slog.LevelError, "the last publications of a program may be lost", "count", lost)
-	}
 
-	if saidGoodbye {
+	lost := p.relay.AwaitPublications()
+	switch {
+	case lost > 0:
+		p.reportLoss(lost)
+	case saidGoodbye:
 		p.completeGoodbye()
-	} else {
+	default:
 		p.conn.close(nil, sessionEndedText)
 	}
+}
+
+// reportLoss ends a session whose relay has ended before its last publications were acknowledged.
+func (p *program) reportLoss(count int) {
+	p.log(slog.LevelError, "the last publications of a program may be lost", "count", count)
+	if p.sidecar.closing.Err() != nil {
+		p.sidecar.lostAtShutdown.Add(int64(count))
+	}
+
+	// A program that waits for the reply to its GOODBYE must not take this for a clean end.
+	if cause := context.Cause(p.relay.Context()); cause != nil && cause != client.ErrClosed {
+		p.end(endingOf(cause))
+	}
+	p.conn.close(nil, sessionEndedText)
 }
 
 // superviseRelay ends the program's session with the relay, and limits how long the relay outlives
@@ -104,7 +119,6 @@ func (p *program) run() {
 func (p *program) superviseRelay(finished <-chan struct{}) {
 	ctx := p.relay.Context()
 	closed, closing := p.conn.closed, p.sidecar.closing.Done()
-	var outageEnd, shutdownEnd <-chan time.Time
 	for {
 		select {
 		case <-finished:
@@ -116,16 +130,35 @@ func (p *program) superviseRelay(finished <-chan struct{}) {
 			return
 		case <-closed:
 			closed = nil
-			outageEnd = time.After(p.sidecar.cfg.OutageTimeout)
+			go p.stopRelayWhenIdle(p.sidecar.cfg.OutageTimeout)
 		case <-closing:
 			closing = nil
-			shutdownEnd = time.After(shutdownTimeout)
-		case <-outageEnd:
-			p.relay.Stop(client.ErrClosed)
-		case <-shutdownEnd:
-			p.relay.Stop(client.ErrClosed)
+			go p.stopRelayWhenIdle(p.sidecar.cfg.ShutdownPatience)
 		}
 	}
+}
+
+// stopRelayWhenIdle stops the relay when no publication has been acknowledged for the given time.
+func (p *program) stopRelayWhenIdle(patience time.Duration) {
+	const checksPerPatience = 16
+	ticker := time.NewTicker(patience / checksPerPatience)
+	defer ticker.Stop()
+
+	answered := p.relay.AnsweredPublications()
+	for idleChecks := 0; idleChecks < checksPerPatience; {
+		select {
+		case <-ticker.C:
+		case <-p.relay.Context().Done():
+			return
+		}
+
+		idleChecks++
+		if count := p.relay.AnsweredPublications(); count != answered {
+			answered = count
+			idleChecks = 0
+		}
+	}
+	p.relay.Stop(client.ErrClosed)
 }
 
 // completeGoodbye leaves the cluster, and then responds to the program's GOODBYE.

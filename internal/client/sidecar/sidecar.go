@@ -3,8 +3,10 @@ package sidecar
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/auth"
@@ -24,8 +26,8 @@ const (
 	maxPrograms = 1024
 	// maxQueuedBytes limits the messages of the cluster that wait for one program.
 	maxQueuedBytes = 32 << 20
-	// shutdownTimeout is how long Close waits for the programs' last publications.
-	shutdownTimeout = 5 * time.Second
+	// partingTimeout is how long Close keeps the connections of programs that do not close them.
+	partingTimeout = 5*time.Second + closeTimeout
 )
 
 // Config configures a Sidecar.
@@ -42,7 +44,10 @@ type Config struct {
 	// StallTimeout is how long a program may leave its full output unread; 0 means
 	// DefaultStallTimeout.
 	StallTimeout time.Duration
-	Log          *slog.Logger
+	// ShutdownPatience is how long Close waits for the next acknowledgement of a publication; 0
+	// means client.DefaultClosePatience.
+	ShutdownPatience time.Duration
+	Log              *slog.Logger
 }
 
 // Sidecar serves the programs of one listener.
@@ -57,6 +62,8 @@ type Sidecar struct {
 	startClosing context.CancelFunc
 	mu           sync.Mutex // orders the start of a program and startClosing
 	programs     sync.WaitGroup
+
+	lostAtShutdown atomic.Int64 // the publications that Close has given up
 }
 
 // Start begins to listen. It needs no node until a program connects.
@@ -66,6 +73,7 @@ func Start(cfg Config) (*Sidecar, error) {
 	}
 	cfg.OutageTimeout = cmp.Or(cfg.OutageTimeout, DefaultOutageTimeout)
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, DefaultStallTimeout)
+	cfg.ShutdownPatience = cmp.Or(cfg.ShutdownPatience, client.DefaultClosePatience)
 	cfg.Client.MaxQueuedBytes = cmp.Or(cfg.Client.MaxQueuedBytes, maxQueuedBytes)
 
 	s := &Sidecar{cfg: cfg, logSampler: logsample.New(cfg.Log)}
@@ -110,8 +118,9 @@ func (s *Sidecar) startProgram(c *connection) {
 	s.programs.Go(newProgram(s, c).run)
 }
 
-// Close ends all sessions, and waits for their last publications.
-func (s *Sidecar) Close() {
+// Close ends all sessions, and waits for their last publications. It fails if some remain
+// unacknowledged.
+func (s *Sidecar) Close() error {
 	s.server.StopAccepting()
 	s.removeSocket()
 
@@ -120,7 +129,7 @@ func (s *Sidecar) Close() {
 	s.mu.Unlock()
 
 	// A program that neither reads nor closes its connection must not delay the exit.
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout+closeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), partingTimeout)
 	defer cancel()
 	go func() {
 		s.programs.Wait()
@@ -134,4 +143,12 @@ func (s *Sidecar) Close() {
 
 	s.programs.Wait()
 	s.logSampler.Close()
+
+	if lost := s.lostAtShutdown.Swap(0); lost > 0 {
+		return fmt.Errorf(
+			"no node has acknowledged the last %d publications of the programs, so they may be lost",
+			lost,
+		)
+	}
+	return nil
 }
