@@ -12,8 +12,9 @@ import "fmt"
 // Likewise, a position covers the floors of a result of kleeblatt.session.last before that result,
 // because the connection can break directly after it.
 //
-// Each position lists all subscriptions, so a session has an allowance for those that new
-// subscriptions and results cause. When that is used up, they wait and then share a position.
+// A position without a base lists all subscriptions, so a session has an allowance for the
+// positions that new subscriptions and results cause. When that is used up, they wait and then
+// share a position.
 
 // uncoveredState is what a reader has gained since its last position.
 type uncoveredState struct {

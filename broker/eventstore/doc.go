@@ -116,10 +116,11 @@
 //     reader on any node.
 //
 // Exceptions: a compact position holds only maxSequencesInCompactPosition sequences, and the reader
-// recalls the others as far as the replay buffers of reachable nodes have them (recall.go). Release
-// 0.12 restores at most maxListedSequences. The other sequences share maxSeenEntriesInPosition with
-// the seen events that a replay has not reached. A retry in a missing sequence can arrive twice or
-// out of order.
+// recalls the others as far as the replay buffers of reachable nodes have them (recall.go). In
+// format 1, the sequences beyond maxListedSequences share maxSeenEntriesInPosition with the seen
+// events that a replay has not reached. A retry in a missing sequence can arrive twice or out of
+// order. A node of release 0.13 refuses a position from before its peers knew of it
+// (position_format1.go), and the client then reports not_resumed.
 //
 // A position holds the cursors, the sequences and the floors (position.go). It travels on the same
 // connection as the events, so it is never ahead of what the client has, and the reported ids
@@ -129,8 +130,14 @@
 // therefore starts anew (early.go). The next node can therefore read any source that the
 // position lacks from its beginning, without repeating an event.
 //
+// A client may get only the part of a position that has changed (position_base.go). Those parts
+// travel in order too, and the signature covers the whole, so a wrong combination is refused. The
+// next position is due after at most maxBytesBetweenPositions of events, including those that the
+// session does not get, so a replay buffer above that size still has the events after the last one.
+//
 // Checks: Store.CheckPositions, TestConnectionDropsBetweenEventsOfOnePublication,
-// TestSkippedRangeStaysSkippedAfterResume.
+// TestSkippedRangeStaysSkippedAfterResume, TestPositionInPartsEqualsTheWholeOne,
+// TestWithheldEventsDoNotEvictThePosition.
 //
 //  6. The replay buffers of a node exceed its budget only while a worker is returning borrowed
 //     memory.

@@ -110,41 +110,29 @@ func (r *SessionReader) endEarlyPeriod(sub *subscription) {
 }
 
 func (c *sourceCursor) setEarlyUpTo(id, number uint64) {
+	if number <= c.publicationNumber {
+		return
+	}
+
 	if c.earlyUpTo == nil {
 		c.earlyUpTo = map[uint64]uint64{}
 	}
 	c.earlyUpTo[id] = number
 }
 
-// earlyEntryBit marks an entry of earlyUpTo in a position. No subscription id has that bit, so
-// release 0.12 ignores the entry.
-const earlyEntryBit = 1 << 63
-
-// entriesInPosition returns skipUpTo, and up to *spare entries of earlyUpTo that the cursor has yet
-// to reach. It subtracts their number from *spare.
-func (c *sourceCursor) entriesInPosition(spare *int) map[uint64]uint64 {
+// pendingEarlyEntries returns up to limit entries of earlyUpTo that the cursor has yet to reach.
+func (c *sourceCursor) pendingEarlyEntries(limit int) map[uint64]uint64 {
 	if len(c.earlyUpTo) == 0 {
-		return c.skipUpTo
+		return nil
 	}
 
 	entries := map[uint64]uint64{}
-	maps.Copy(entries, c.skipUpTo)
 	for _, id := range slices.Sorted(maps.Keys(c.earlyUpTo)) {
-		if number := c.earlyUpTo[id]; *spare > 0 && number > max(c.publicationNumber, c.skipUpTo[id]) {
-			entries[id|earlyEntryBit] = number
-			*spare--
+		if number := c.earlyUpTo[id]; len(entries) < limit && number > max(c.publicationNumber, c.skipUpTo[id]) {
+			entries[id] = number
 		}
 	}
 	return entries
-}
-
-// restoreEntry adds an entry that entriesInPosition has returned.
-func (c *sourceCursor) restoreEntry(id, number uint64) {
-	if id&earlyEntryBit != 0 {
-		c.setEarlyUpTo(id&^earlyEntryBit, number)
-	} else {
-		c.setSkipUpTo(id, number)
-	}
 }
 
 // skipLossesBeforeStart removes the losses in a source's own page which show only that the source

@@ -1,27 +1,20 @@
 package eventstore
 
-import (
-	"slices"
-
-	"kleeblatt/internal/route/wire"
-)
+import "kleeblatt/internal/route/wire"
 
 // A reader discards a publication if the client has a later one of the same publisher sequence from
 // an earlier session. A subscription is exposed to that loss, and gets a notice, unless it began
 // after the client had received the later event: the publication is then older than the
 // subscription.
 //
-// A position carries that order to the next session as markers among its seen events:
-//
-//	Subscription   the subscription id
-//	Publication    orderMarker and the id of the issuing node
-//	reportedAt     that of the latest seen event that precedes the subscription
-//
-// Releases before 0.9 pass a marker on without updating it. It then has the wrong issuer, and no
-// longer counts. A missing marker can cause a needless notice, but never a silent loss.
+// A position carries that order to the next session as markers. A missing marker can cause a
+// needless notice, but never a silent loss.
 
-// orderMarker is set in no publication id.
-const orderMarker = 1 << 63
+// orderMarker records which seen events precede a subscription.
+type orderMarker struct {
+	subscription uint64
+	precededUpTo int64 // the reportedAt of the latest of them
+}
 
 // mayLackPredecessorOfSeenEvent reports whether a subscription needs a notice about f, which
 // precedes, in its sequence, an event of the client's earlier sessions.
@@ -62,16 +55,19 @@ func (r *SessionReader) exposeAllSubscriptions() {
 	seen.precededUpTo = nil
 }
 
-// seenEventsForPosition returns the unmatched seen events, and the markers that fit beside them.
-func (r *SessionReader) seenEventsForPosition() []seenEventEntry {
-	s := r.store
+// orderMarkersForPosition returns up to limit markers for a position with these seen events, which
+// are the newest first.
+func (r *SessionReader) orderMarkersForPosition(entries []seenEventEntry, limit int) (markers []orderMarker) {
 	seen := &r.receivedEvents
-	entries := seen.newestUnmatched()
 	if len(entries) == 0 {
 		return nil
 	}
 
 	for _, sub := range r.subscriptions {
+		if len(markers) == limit {
+			break
+		}
+
 		at, isPreceded := seen.precededUpTo[sub.id]
 		if sub.addedAtVersion > seen.exposedUpToVersion {
 			at = entries[0].reportedAt
@@ -80,30 +76,35 @@ func (r *SessionReader) seenEventsForPosition() []seenEventEntry {
 
 		// Ages are in milliseconds, and one of 0 would also cover the events that the client
 		// reports with this position.
-		if isPreceded && s.now-at >= millisecond && len(entries) < maxSeenEntriesInPosition {
-			marker := SeenEvent{sub.id, orderMarker | s.ownLog.source.Node}
-			entries = append(entries, seenEventEntry{SeenEvent: marker, reportedAt: at})
+		if isPreceded && r.store.now-at >= millisecond {
+			markers = append(markers, orderMarker{sub.id, at})
 			seen.areMarkersInPosition = true
 		}
 	}
-	return entries
+	return markers
 }
 
-// takeOrderMarkers moves the markers out of a position's seen events.
-func (s *seenEventSet) takeOrderMarkers(p *Position) {
-	for _, e := range p.seenEvents {
-		if e.Publication != orderMarker|p.issuerNodeID {
-			continue
-		}
+func (e *messageEncoder) writeOrderMarkers(markers []orderMarker, now int64) {
+	e.writeCount(len(markers))
+	for _, m := range markers {
+		e.writeID(m.subscription)
+		e.writeAge(m.precededUpTo, now)
+	}
+}
 
+func (d *messageDecoder) readOrderMarkers(now int64) (markers []orderMarker) {
+	for range d.readUintUpTo(maxOrderMarkersInPosition) {
+		markers = append(markers, orderMarker{d.readID(), d.readTime(now)})
+	}
+	return markers
+}
+
+func (s *seenEventSet) restoreOrderMarkers(markers []orderMarker) {
+	for _, m := range markers {
 		if s.precededUpTo == nil {
 			s.precededUpTo = map[uint64]int64{}
 		}
-		s.precededUpTo[e.Subscription] = e.reportedAt
+		s.precededUpTo[m.subscription] = m.precededUpTo
 		s.areMarkersInPosition = true
 	}
-
-	p.seenEvents = slices.DeleteFunc(p.seenEvents, func(e seenEventEntry) bool {
-		return e.Publication&orderMarker != 0
-	})
 }

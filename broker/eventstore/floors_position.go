@@ -6,24 +6,9 @@ import (
 	"slices"
 )
 
-// Release 0.7 rejects a position with new fields, but passes on the sequences that it does not
-// know. A floor is therefore written as a sequence:
-//
-//	id                    floor.id
-//	highestDeliveredSeq   floor.upTo
-//	skippedAfter          floorMarker and the subscription id
-//	skippedUpTo           floor.after, shifted left by floorFlagBits, and the flags
-//	lastUsedAt            floor.eventAt
-const (
-	floorMarker          = 1 << 55 // above all sequence numbers and subscription ids
-	floorFlagReportsLoss = 1 << 0
-	floorFlagInherited   = 1 << 1
-	floorFlagBits        = 2
-
-	// maxFloorsInPosition limits the floors in a position. Without its floor, a resumed subscriber
-	// can get a retry twice, or after newer events.
-	maxFloorsInPosition = 64
-)
+// maxFloorsInPosition limits the floors in a position. Without its floor, a resumed subscriber can
+// get a retry twice, or after newer events.
+const maxFloorsInPosition = 64
 
 // travelingFloors caches the floors that a reader's positions carry, so that a position need not
 // visit all floors.
@@ -101,49 +86,45 @@ func (r *SessionReader) floorsForPosition(limit int) []travelingFloor {
 	return t.list[:min(len(t.list), limit)]
 }
 
-func (f travelingFloor) asSequence() sequenceEntry {
-	x := sequenceEntry{
-		id:                  f.id,
-		highestDeliveredSeq: f.upTo,
-		skippedAfter:        floorMarker | f.subscription,
-		skippedUpTo:         f.after << floorFlagBits,
-		lastUsedAt:          f.eventAt,
+func (e *messageEncoder) writeFloors(floors []travelingFloor, now int64) {
+	e.writeCount(len(floors))
+	for _, f := range floors {
+		e.writeID(f.subscription)
+		e.writeID(f.id)
+		e.writeUint(f.after)
+		e.writeUint(f.upTo)
+		e.writeAge(f.eventAt, now)
+		e.writeFlags(f.isInherited, f.reportsLoss)
 	}
-	if f.reportsLoss {
-		x.skippedUpTo |= floorFlagReportsLoss
-	}
-	if f.isInherited {
-		x.skippedUpTo |= floorFlagInherited
-	}
-	return x
 }
 
-// restoreFloors moves the floors out of a position's sequences, and gives them to the resumed
-// subscriptions.
+func (d *messageDecoder) readFloors(now int64) []travelingFloor {
+	floors := make([]travelingFloor, d.readUintUpTo(maxFloorsInPosition))
+	for i := range floors {
+		f := &floors[i]
+		f.subscription = d.readID()
+		f.id = d.readID()
+		f.after = d.readUint()
+		f.upTo = d.readUint()
+		f.eventAt = d.readTime(now)
+		d.readFlags(&f.isInherited, &f.reportsLoss)
+	}
+	return floors
+}
+
+// restoreFloors gives the floors of a position to the resumed subscriptions.
 func (r *SessionReader) restoreFloors(p *Position) {
 	bySubscription := map[uint64][]floor{}
-	sequences := p.onceSequences[:0]
-	for i, x := range p.onceSequences {
-		if x.skippedAfter&floorMarker == 0 {
-			sequences = append(sequences, x)
+	for i, f := range p.floors {
+		if !r.HasSubscription(f.subscription) {
 			continue
 		}
 
-		if sub := x.skippedAfter &^ floorMarker; r.HasSubscription(sub) {
-			if len(bySubscription) == 0 { // usually one subscription has all the remaining entries
-				bySubscription[sub] = make([]floor, 0, len(p.onceSequences)-i)
-			}
-			bySubscription[sub] = append(bySubscription[sub], floor{
-				id:          x.id,
-				after:       x.skippedUpTo >> floorFlagBits,
-				upTo:        x.highestDeliveredSeq,
-				eventAt:     x.lastUsedAt,
-				isInherited: x.skippedUpTo&floorFlagInherited != 0,
-				reportsLoss: x.skippedUpTo&floorFlagReportsLoss != 0,
-			})
+		if len(bySubscription) == 0 { // usually one subscription has all the remaining floors
+			bySubscription[f.subscription] = make([]floor, 0, len(p.floors)-i)
 		}
+		bySubscription[f.subscription] = append(bySubscription[f.subscription], f.floor)
 	}
-	p.onceSequences = sequences
 
 	t := &r.store.floors
 	for _, sub := range slices.Sorted(maps.Keys(bySubscription)) {

@@ -11,18 +11,9 @@ import "slices"
 // narrow that down by subscription. Dropping all ranges of a sequence can therefore cause a
 // needless notice, but never a silent loss.
 //
-// A position carries all ranges of a sequence or none. Like floors (floors_position.go), they are
-// written as sequences:
-//
-//	id                    skippedRangeID
-//	highestDeliveredSeq   skippedRange.upTo
-//	skippedAfter          skippedRangeMarker and the subscription id
-//	skippedUpTo           skippedRange.after
-const (
-	// skippedRangeMarker makes the entry look like the floor of an unknown subscription, which
-	// restoreFloors removes.
-	skippedRangeMarker = floorMarker | floorMarker>>1
+// A position carries all ranges of a sequence or none.
 
+const (
 	allSubscriptions = 0 // not a valid subscription id
 	// maxSkippedRanges limits the ranges of a sequence. Further subscriptions extend the range for
 	// allSubscriptions. A retry can then cause a needless out_of_order on the session's other
@@ -79,66 +70,4 @@ func (s *onceSequenceState) mayLack(subscription, n uint64) bool {
 	return s.skippedRanges == nil || slices.ContainsFunc(s.skippedRanges, func(k skippedRange) bool {
 		return (k.subscription == subscription || k.subscription == allSubscriptions) && k.after < n && n <= k.upTo
 	})
-}
-
-// skippedRangeID returns the id of a sequence's i-th range in a position. It depends on the node
-// that issues the position, because release 0.7 passes the ranges on without updating them. They
-// then no longer count.
-func skippedRangeID(issuer, sequenceInPosition uint64, i int) uint64 {
-	return sipHash([2]uint64{issuer, sequenceInPosition}, uint64(i))
-}
-
-// appendSkippedRanges appends the ranges of the latest sequences, as far as they fit in limit
-// entries.
-func (r *SessionReader) appendSkippedRanges(entries []sequenceEntry, sequenceCount, limit int) []sequenceEntry {
-	if limit <= 0 {
-		return entries
-	}
-
-	s := r.store
-	r.onceSequences.eachLatest(sequenceCount, &s.sequenceStates, func(x *onceSequenceState, lastUsedAt int64) {
-		if len(entries)+len(x.skippedRanges) > limit {
-			return
-		}
-
-		for i, k := range x.skippedRanges {
-			entries = append(entries, sequenceEntry{
-				id:                  skippedRangeID(s.ownLog.source.Node, x.idInPositions, i),
-				highestDeliveredSeq: k.upTo,
-				skippedAfter:        skippedRangeMarker | k.subscription,
-				skippedUpTo:         k.after,
-				lastUsedAt:          lastUsedAt,
-			})
-		}
-	})
-	return entries
-}
-
-// attachSkippedRanges gives the sequences of a parsed position their ranges.
-func (p *Position) attachSkippedRanges() {
-	byID := map[uint64]skippedRange{}
-	for _, e := range p.onceSequences {
-		if e.skippedAfter&skippedRangeMarker == skippedRangeMarker {
-			byID[e.id] = skippedRange{e.skippedAfter &^ skippedRangeMarker, e.skippedUpTo, e.highestDeliveredSeq}
-		}
-	}
-	if len(byID) == 0 {
-		return
-	}
-
-	p.skippedRanges = map[uint64][]skippedRange{}
-	for _, e := range p.onceSequences {
-		var ranges []skippedRange
-		for i := 0; e.skippedUpTo != 0 && i < maxSkippedRanges; i++ {
-			k, ok := byID[skippedRangeID(p.issuerNodeID, e.id, i)]
-			if !ok {
-				break
-			}
-			ranges = append(ranges, k)
-		}
-
-		if ranges != nil {
-			p.skippedRanges[e.id] = ranges
-		}
-	}
 }

@@ -10,19 +10,22 @@ import (
 // subscriptions.
 func TestSkippedRangesSurviveAResume(t *testing.T) {
 	for name, test := range map[string]struct {
-		sequences, subscriptions uint64
-		isPassedOn, isExact      bool
+		sequences, subscriptions       uint64
+		isPassedOn, isExact, isFormat2 bool
 	}{
-		"within the limits":  {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true},
-		"many subscriptions": {sequences: 1, subscriptions: 3 * maxSkippedRanges},
-		"many streams":       {sequences: maxListedSequences - 10, subscriptions: 3},
-		"packed streams":     {sequences: maxSequencesPerReader, subscriptions: 3},
-		"passed on":          {sequences: 1, subscriptions: 3, isPassedOn: true},
+		"within the limits":          {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true},
+		"many subscriptions":         {sequences: 1, subscriptions: 3 * maxSkippedRanges},
+		"many streams":               {sequences: maxListedSequences - 10, subscriptions: 3},
+		"packed streams":             {sequences: maxSequencesPerReader, subscriptions: 3},
+		"format 2":                   {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true, isFormat2: true},
+		"format 2 with a base":       {sequences: 20, subscriptions: 2, isExact: true, isFormat2: true},
+		"format 2 with many streams": {sequences: maxSequencesPerReader, subscriptions: 3, isFormat2: true},
+		"passed on":                  {sequences: 1, subscriptions: 3, isPassedOn: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 1))
 			s := New(Config{}, silentHost{})
-			r, _ := s.Resume(1, &Resume{})
+			r, _ := s.Resume(1, &Resume{AcceptsParts: test.isFormat2})
 			skipped := map[uint64][]skippedRange{}
 			for id := range test.subscriptions + 1 { // starts with allSubscriptions
 				if id != allSubscriptions {
@@ -35,11 +38,13 @@ func TestSkippedRangesSurviveAResume(t *testing.T) {
 					skipped[sequence] = append(skipped[sequence], k)
 				}
 			}
-			body, _ := s.signer.decodeToken(purposePositionToken, "", slices.Clone(r.encodePosition()))
+			text := slices.Clone(r.encodePosition())
 			if test.isPassedOn {
-				body[1]++ // the issuer
+				b := body(t, text)
+				b[1]++ // the issuer
+				text = s.signer.encodeToken(purposePositionToken, "", b)
 			}
-			p, err := parsePosition(1, body)
+			p, err := s.ParsePosition(1, "", text)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -47,7 +47,7 @@ func (l *RelayLogin) hello(own codec.HelloDetails, credentials *auth.Credentials
 	roles.Publisher = true
 	roles.Subscriber = true
 	roles.Caller = true
-	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
+	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation | wamp.FeaturePositionParts
 	roles.CalleeFeatures |= wamp.FeatureRegistrationRevocation
 	roles.Forget(wamp.FeatureProgressiveCallInvocations)
 

@@ -738,8 +738,8 @@ var deliveryMutants = []mutant{
 		"an orphaned retry is reported on other topics",
 	},
 	{
-		"broker/eventstore/position.go",
-		"\t\tp.attachSkippedRanges()\n",
+		"broker/eventstore/position_format1.go",
+		"\tp.attachSkippedRanges(rangesByID)\n",
 		"",
 		"a resume widens the skipped ranges to all topics",
 	},

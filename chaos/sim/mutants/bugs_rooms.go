@@ -9,9 +9,21 @@ var roomMutants = []mutant{
 		"rooms: a volatile event is replayed",
 	},
 	{
-		"broker/eventstore/position_packed.go",
+		"broker/eventstore/position_format1_packed.go",
 		"if visited <= listedCount ||",
 		"if visited <= sequenceCount ||",
 		"rooms: a position lacks its packed streams",
+	},
+	{
+		"broker/eventstore/sequences_list.go",
+		"\tl.unchangedEnd = min(l.unchangedEnd, i)\n",
+		"",
+		"a position omits a sequence that has changed since its base",
+	},
+	{
+		"broker/eventstore/position_base.go",
+		"\t\t\tr.recordSubscriptionChange(id)\n",
+		"\t\t\tcontinue\n",
+		"a base keeps a subscription that was not resumed",
 	},
 }

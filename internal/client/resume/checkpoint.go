@@ -15,7 +15,7 @@ func (sub *Subscriber[K]) Checkpoint() Checkpoint {
 	if slices.ContainsFunc(sub.entries, func(e *subscriptionEntry[K]) bool { return e.hasUnreportedGap }) {
 		return Checkpoint{}
 	}
-	return Checkpoint{sub.position, sub.seenSincePosition}
+	return Checkpoint{sub.wholePosition(), sub.seenSincePosition}
 }
 
 // Granted is a kept subscription that the router has confirmed.
@@ -37,7 +37,8 @@ func (sub *Subscriber[K]) Continue(from Checkpoint, subscriptions []Granted[K]) 
 		resumeResult:            Result{Complete: true},
 		entriesBySubscriptionID: map[uint64][]*subscriptionEntry[K]{},
 	}
-	*sub = Subscriber[K]{position: from.Position, positionSessionNumber: earlierSession, seenSincePosition: from.Seen}
+	*sub = Subscriber[K]{positionSessionNumber: earlierSession, seenSincePosition: from.Seen}
+	sub.applyPositionText(from.Position)
 
 	for _, g := range subscriptions {
 		sub.Add(g.Key)

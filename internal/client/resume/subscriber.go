@@ -28,8 +28,9 @@ type Subscriber[K comparable] struct {
 	// the ordinal of the last session that called resume; events of earlier resumable sessions are
 	// dropped
 	lastResumingSessionNumber int
-	position                  string
-	positionSessionNumber     int // the ordinal of the session that received the position
+	position                  string // without positionBase; "" if there is none
+	positionBase              []byte // see position.go
+	positionSessionNumber     int    // the ordinal of the session that received the position
 	seenSincePosition         []SeenEvent
 
 	pendingActions  []Action[K]

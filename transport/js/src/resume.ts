@@ -19,6 +19,8 @@ const maxEarlierSessions = 16;
 export class Resumer {
   /** The latest position that the router has sent. */
   #position: string | null = null;
+  /** The part of the latest position before its dot, which the router does not repeat. */
+  #base = "";
   /** The subscription and publication of each kept event since that position. */
   #seen: number[][] = [];
   /** The connection that position and seen follow: the last one to call resume. */
@@ -68,7 +70,7 @@ export class Resumer {
   ): Promise<ResumeResult | undefined> {
     const onposition = ([position, gaps]: any[]) => {
       if (connection !== this.#tracked) return;
-      this.#setPosition(position);
+      this.#setPosition(this.#completePosition(position));
       for (const gap of gaps ?? []) this.#ongap(gap);
     };
 
@@ -94,6 +96,15 @@ export class Resumer {
     // It withholds kept events while the session watches positions, so the gap lasts until UNSUBSCRIBED.
     if (watchId) await connection.request([Type.Unsubscribe, 0, watchId]).catch(ignore);
     return {};
+  }
+
+  /** A text that begins with "." or "~" replaces the previous position from its dot on. */
+  #completePosition(text: string): string {
+    if (!/^[.~]/.test(text)) this.#base = "";
+
+    const baseLength = Math.max(text.indexOf("."), 0);
+    this.#base += text.slice(0, baseLength);
+    return this.#base + text.slice(baseLength);
   }
 
   #setPosition(position: string | null): void {

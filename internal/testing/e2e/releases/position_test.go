@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"kleeblatt/internal/testing/e2e"
@@ -23,6 +24,7 @@ type movingPage struct {
 	sincePosition [][2]uint64 // the subscription and publication ids of the events that have followed the position
 	shown         []string
 	allowedGaps   []string // the reasons of the gap notices that are no error
+	acceptsParts  bool     // the page announces x_position_parts
 }
 
 // receive reads one message, and records it if it is an event or a position.
@@ -44,7 +46,12 @@ func (p *movingPage) receive() (message []any) {
 		p.sincePosition = append(p.sincePosition, [2]uint64{uint64(p.subscription), uint64(message[2].(float64))})
 		return message
 	}
-	p.position = args[0]
+	text := args[0].(string)
+	if text[0] == '.' || text[0] == '~' {
+		base, _, _ := strings.Cut(p.position.(string), ".")
+		text = base + text
+	}
+	p.position = text
 	p.sincePosition = [][2]uint64{}
 	for _, gap := range args[1].([]any) {
 		if reason := gap.(map[string]any)["reason"].(string); !slices.Contains(p.allowedGaps, reason) {
@@ -66,7 +73,11 @@ func (p *movingPage) request(format string, args ...any) []any {
 }
 
 func (p *movingPage) resumeOn(n *e2e.Node) {
-	p.RawPeer = e2e.JoinRealm(n.T, n, "realm1")
+	p.RawPeer = e2e.DialRaw(n.T, n.Client, e2e.Protocol{Serializer: wamp.JSON}, 0)
+	p.Send(fmt.Appendf(nil, `[1,"realm1",{"roles":{"subscriber":{"features":{%q:%t}},"caller":{}}}]`,
+		wamp.OptionPositionParts, p.acceptsParts))
+	p.Expect(wamp.Welcome)
+
 	p.request(`[32,%d,{"x_keep":true},"kleeblatt.session.on_position"]`)
 	p.subscription = p.request(`[32,%d,{"x_keep":true},"com.short"]`)[2].(float64)
 	args, _ := json.Marshal([]any{p.position, p.sincePosition, []uint64{uint64(p.subscription)}})
@@ -150,6 +161,53 @@ func TestReleaseSharesPositions(t *testing.T) {
 		}
 		if !slices.Equal(page.shown, want) {
 			t.Fatalf("after move %d, the page shows %q, want %q", move, page.shown, want)
+		}
+	}
+}
+
+// TestReleaseJoinsPagesWithPositionsInParts begins a rollback. The last release must resume a page
+// whose position it could not read before, and one without x_position_parts that was absent.
+func TestReleaseJoinsPagesWithPositionsInParts(t *testing.T) {
+	t.Parallel()
+	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
+	current, previous := c.Nodes[0], c.Nodes[1]
+	previous.Program = e2e.LastRelease.Program
+	current.Start()
+
+	page := &movingPage{acceptsParts: true}
+	page.resumeOn(current)
+	publisher := e2e.JoinRealm(t, current, "realm1")
+	publish := func(writer int, text string) {
+		exchange(publisher, `[16,%d,{"acknowledge":true,"x_once":["writer%d",1]},"com.short",[%q]]`, writer, text)
+	}
+	for writer := range 20 {
+		publish(writer, "message")
+	}
+	page.Conn.Close()
+	page.resumeOn(current)
+	hasBase := func() bool { return strings.Contains(page.position.(string), ".") }
+	if !hasBase() {
+		t.Fatalf("the position %q has no base", page.position)
+	}
+	absentPage := openPage(current)
+	absentPage.Conn.Close()
+
+	previous.Start()
+	c.AwaitMesh()
+	for hasBase() {
+		page.receive()
+	}
+	page.Conn.Close()
+	page.shown = nil
+	publish(20, "missed")
+
+	for _, p := range []*movingPage{page, absentPage} {
+		p.resumeOn(previous)
+		for len(p.shown) == 0 {
+			p.receive()
+		}
+		if want := []string{"missed"}; !slices.Equal(p.shown, want) {
+			t.Errorf("on the last release, a page (in parts: %t) shows %q, want %q", p.acceptsParts, p.shown, want)
 		}
 	}
 }

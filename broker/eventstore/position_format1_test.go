@@ -23,20 +23,26 @@ func TestPositionBytesPerEventInALargeRoom(t *testing.T) {
 
 func TestFloorsTravelBesideManySequences(t *testing.T) {
 	const writers, floors = 1000, 10
-	c := newCrowd(t, 1)
-	r := c.readers[0]
-	c.store.floors.RecordPast(c.now, r.subscriber(1), r, pastOfSequences(floors))
+	c := newCrowd(t, 2)
+	for _, r := range c.readers {
+		c.store.floors.RecordPast(c.now, r.subscriber(1), r, pastOfSequences(floors))
+	}
 	c.writers = 1 << 20 // these are not the sequences of the past
 	c.chat(writers)
 
-	r.sendPosition()
-	c.reconnect(0)
+	for i, r := range c.readers {
+		want := slices.Clone(r.floorsForPosition(maxFloorsInPosition))
+		r.sendPosition()
+		c.store.floors = Floors{store: c.store}
+		c.reconnect(i)
 
-	if got := c.readers[0].onceSequences.count; got != writers {
-		t.Errorf("the next session has %d streams, want %d", got, writers)
-	}
-	if got := len(c.readers[0].floorsForPosition(maxFloorsInPosition)); got != floors {
-		t.Errorf("the next session has %d floors, want %d", got, floors)
+		if got := c.readers[i].onceSequences.count; got != writers {
+			t.Errorf("the next session of viewer %d has %d streams, want %d", i, got, writers)
+		}
+		got := c.readers[i].floorsForPosition(maxFloorsInPosition)
+		if len(got) != floors || !slices.Equal(got, want) {
+			t.Errorf("the next session of viewer %d has the floors %v, want %v", i, got, want)
+		}
 	}
 }
 
@@ -66,13 +72,13 @@ func FuzzPackedSequences(f *testing.F) {
 		var list, e messageEncoder
 		list.writeID(1)
 		list.buf = append(list.buf, sequences...)
-		chunks := list.padToChunks()
+		chunks := append(list.buf, make([]byte, chunkBytes-len(list.buf)%chunkBytes)...)
 		e.writeCount(0)
 		e.writeCount(len(chunks) / chunkBytes)
-		e.writeChunks(sequenceChunkMarker, chunks)
+		e.writeChunks(chunks)
 
 		p := Position{issuerNodeID: 1}
-		p.readSequences(&messageDecoder{unread: e.buf}, second)
+		p.readFormat1Lists(&messageDecoder{unread: e.buf}, second)
 
 		if got := len(p.onceSequences); got > maxSequencesPerReader {
 			t.Errorf("the position has %d streams, want at most %d", got, maxSequencesPerReader)
