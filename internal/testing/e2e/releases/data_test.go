@@ -260,7 +260,7 @@ func rollingUpgrade(t *testing.T, r e2e.Release) {
 		"durable":   {e2e.DurableRealm, e2e.ArchiveConfig},
 		"in memory": {e2e.MemoryRealm, e2e.ArchiveConfig},
 		"two disks": {e2e.DurableRealm, twoDisksConfig},
-		"default":   {"realm1", e2e.ArchiveConfig}, // durable, except with release 0.12
+		"default":   {"realm1", e2e.ArchiveConfig},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -1,9 +1,9 @@
 // Package releases tests the two promises of docs/operate/upgrading.md. This version must open the
 // stored data of every release, but shares a cluster only with the last one.
 //
-// The tests build the last release from the git history. The data of the earlier releases is in
-// testdata, as their binaries wrote it in the same tests. After adding a release to package e2e,
-// record the one before it:
+// The tests of mixed clusters build the last release from the git history. The data of every
+// release is in testdata, as its binary wrote it in the same tests. After adding a release to
+// package e2e, record it:
 //
 //	KLEEBLATT_PROCESSES=1 go test ./internal/testing/e2e/releases -record
 //

@@ -19,7 +19,7 @@ import (
 	"kleeblatt/internal/testing/e2e"
 )
 
-var recordsMissing = flag.Bool("record", false, "build the earlier releases, and write the missing files in testdata")
+var recordsMissing = flag.Bool("record", false, "build the releases, and write the missing files in testdata")
 
 // recordedFacts is the file facts.json of a recording.
 type recordedFacts struct {
@@ -29,22 +29,19 @@ type recordedFacts struct {
 
 // upgradeFrom starts this version on the data directories that a release has left behind. The
 // function write creates the data in a running cluster of that release, and describes it in
-// expected, which is a pointer. For an earlier release than the last, both come from the recording
-// with the given name, so nothing in the data may expire unless hasExpired accounts for it.
+// expected, which is a pointer. Both come from the recording with the given name, so
+// nothing in the data may expire unless hasExpired accounts for it.
 func upgradeFrom(c *e2e.Cluster, r e2e.Release, name string, expected any, write func()) {
 	c.T.Helper()
 	path := filepath.Join("testdata", r.Version, name+".zip")
 	_, err := os.Stat(path)
 
-	switch {
-	case r.Version == e2e.LastRelease.Version:
-		runRelease(c, r, write)
-	case (errors.Is(err, fs.ErrNotExist) && *recordsMissing) || hasExpired(path):
+	if (errors.Is(err, fs.ErrNotExist) && *recordsMissing) || hasExpired(path) {
 		runRelease(c, r, write)
 		if *recordsMissing {
 			saveRecording(c, path, expected)
 		}
-	default:
+	} else {
 		loadRecording(c, path, expected)
 	}
 
