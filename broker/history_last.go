@@ -65,6 +65,7 @@ type lastEventsCall struct {
 	callID              uint64
 	query               *route.Query
 	firstLiveEventIndex int // the position in the liveEventsDuringRead at which the call began
+	omittedCountAtStart int // its OmittedCount at that time
 
 	// identifies the request to the sources to confirm the subscription
 	confirmationTicket wire.ConfirmationSerial
@@ -141,6 +142,7 @@ func (h *historyReads) beginLastEventsCall(now int64, slot uint32, callID uint64
 		callID:              callID,
 		query:               q,
 		firstLiveEventIndex: t.NextIndex(),
+		omittedCountAtStart: t.OmittedCount(),
 		deadline:            now + sourceConfirmTimeout,
 	}
 	call.confirmationTicket = h.store.RequestConfirmations(now, call.deadline)
@@ -236,6 +238,7 @@ func (h *historyReads) finishLastEventsCall(
 	reader := historySubscriber{h.store, r, subscriberOf(slot, q.ID), call.confirmationTicket}
 	joined := t.MergeWithStored(call.firstLiveEventIndex, x.fetched, fetched.Truncation, &q.History, reader)
 	a := x.fetched.Respond(q, &joined)
+	a.Evicted = a.Evicted || t.SpansOmission(call.omittedCountAtStart, q.History.Limit, &joined)
 	a.Incomplete = a.Incomplete || fetched.Incomplete || !call.sourcesConfirmed || call.lacksReplayedEvent(t, fetched)
 	a.Incomplete = a.Incomplete ||
 		(!a.Evicted && h.lacksUnrecordedEvent(h.epoch+now/1e6, call, reader, t.limits, fetched))

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/broker/history"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
 )
@@ -30,7 +31,14 @@ func (h *historyReads) recordReplayedEvent(session, subscription uint64, f *wire
 		if r.query.ID != subscription {
 			continue
 		}
-		if call := h.lastEvents.calls[r.callID]; call != nil && len(call.replayedKeys) < maxReplayedKeys {
+
+		call := h.lastEvents.calls[r.callID]
+		if call == nil {
+			continue
+		}
+		if live := h.lastEvents.liveEventsBySubscription[subscription]; !history.Fits(f, live.limits) {
+			live.AddOmission() // no read would find the event
+		} else if len(call.replayedKeys) < maxReplayedKeys {
 			call.replayedKeys = append(call.replayedKeys, f.Key())
 		}
 	}

@@ -26,6 +26,8 @@
 // share that work (fetched.go).
 //
 // An event that is too large for a history is skipped, and its publisher can be notified (size.go).
+// A history without per_topic stores an omission in its place, which is merged, transferred and
+// written to disk like an event. A read that would have selected the event gets the notice evicted.
 //
 // Store (store.go) owns the events, in one topics.History for each history. In a durable realm, the
 // cluster loop writes them to disk.

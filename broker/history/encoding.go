@@ -17,7 +17,7 @@ func parseEvent(at, date int64, body string) *topics.HistoryEvent {
 	}
 
 	f.Filter.Sort()
-	return &topics.HistoryEvent{
+	e := &topics.HistoryEvent{
 		ID:        f.ID,
 		At:        at,
 		Topic:     wamp.UnsafeString(f.URI),
@@ -26,6 +26,28 @@ func parseEvent(at, date int64, body string) *topics.HistoryEvent {
 		Publisher: f.From.Session,
 		Date:      date,
 	}
+	if f.Flags&wire.FlagTombstone != 0 {
+		return e.Omission()
+	}
+	return e
+}
+
+// frameOf returns the stored frame of an event. That of an omission is a tombstone that admits no
+// role, so that releases before 0.14 return it to no client.
+func frameOf(e *topics.HistoryEvent) string {
+	if !e.IsOmission {
+		return e.Body
+	}
+
+	return wamp.UnsafeString(wire.AppendFrame(nil, &wire.Frame{
+		Kind:       wire.Publish,
+		Flags:      wire.FlagTombstone,
+		URI:        wamp.UnsafeBytes(e.Topic),
+		ID:         e.ID,
+		From:       wire.Identity{Session: e.Publisher},
+		Filter:     topics.Filter{Has: topics.HasEligibleAuthRole},
+		Serializer: wamp.JSON,
+	}))
 }
 
 // AppendEvents encodes events for another node or the disk, as pairs of a time and a frame. An
@@ -38,7 +60,7 @@ func AppendEvents(dst []byte, events []*topics.HistoryEvent) []byte {
 		}
 
 		dst = msgp.AppendInt64(dst, e.At)
-		dst = msgp.AppendString(dst, e.Body)
+		dst = msgp.AppendString(dst, frameOf(e))
 	}
 	return dst
 }

@@ -217,25 +217,38 @@ func RespondWithRecords(
 
 		a := encodeSelectedEvents(q, wamp.Exact, events)
 		a.Evicted = startsAtUnknownPublication(&q.History, events) ||
-			(truncation.EvictedUpToStamp != 0 && reachesEvictedEvents(&q.History, events, beforeEviction))
+			(truncation.EvictedUpToStamp != 0 && reachesEvictedEvents(&q.History, events, beforeEviction, truncation.EvictedUpToStamp/1e3))
 		return a
 	}}
 }
 
 // reachesEvictedEvents reports whether q would select an evicted event, given that events may have
-// been evicted anywhere up to the index n of the events slice.
-func reachesEvictedEvents(q *topics.HistoryQuery, events []*topics.HistoryEvent, n int) bool {
+// been evicted anywhere up to the index n of the events slice, and up to the time untilMillis.
+func reachesEvictedEvents(q *topics.HistoryQuery, events []*topics.HistoryEvent, n int, untilMillis int64) bool {
 	if len(events) == 0 {
 		return true
 	}
 
-	// Insert a placeholder for the evicted events, and check whether q selects it or an earlier
-	// event. The placeholder is dated just before the following event, and has an id that no query
-	// can name.
-	evicted := &topics.HistoryEvent{
-		ID:    wamp.MaxID + 1,
-		At:    events[min(n, len(events)-1)].At - 1,
-		Topic: events[0].Topic,
+	// Insert a placeholder at the latest place of an evicted event that the query's upper bounds
+	// allow, and check whether q selects it or an earlier event. It has an id that no query can name.
+	evicted := &topics.HistoryEvent{ID: wamp.MaxID + 1, Topic: events[0].Topic}
+	if n < len(events) {
+		evicted.At = max(events[n].At-1, min(untilMillis, events[n].At))
+	} else {
+		evicted.At = max(events[n-1].At, untilMillis)
+	}
+
+	if i := slices.IndexFunc(events[:n], func(e *topics.HistoryEvent) bool {
+		return e.ID == q.BeforeID || e.ID == q.UntilID
+	}); i >= 0 {
+		n = i
+		evicted.At = events[n].At
+	}
+	if q.Until != 0 {
+		evicted.At = min(evicted.At, q.Until/1e6)
+	}
+	if q.Before != 0 {
+		evicted.At = min(evicted.At, (q.Before-1)/1e6)
 	}
 
 	events = slices.Insert(slices.Clone(events), n, evicted)

@@ -343,3 +343,24 @@ func TestEventThatIsDisplacedDuringTheReadDoesNotEndThePast(t *testing.T) {
 		}
 	}
 }
+
+// The fetch has come too early to find the event's mark, and the client discards the live event.
+func TestOversizedEventDuringTheReadCausesNotice(t *testing.T) {
+	limits := route.TopicLimits{Events: 10, Bytes: 1 << 10}
+	oversized := numberedFrame(2)
+	oversized.Payload.N = 1
+	oversized.Payload.Raw = make([]byte, 2<<10)
+
+	var live LiveEventBuffer
+	for _, f := range []*wire.Frame{numberedFrame(1), oversized, numberedFrame(3)} {
+		live.Add(1, f, callTicket+1, limits)
+	}
+
+	for limit, want := range map[int]bool{1: false, 2: true, 10: true} {
+		q := &topics.HistoryQuery{Limit: limit}
+		past := live.MergeWithStored(0, fetchedHistoryOf(nil), wire.HistoryTruncation{}, q, caughtUp{})
+		if got := live.SpansOmission(0, limit, &past); got != want {
+			t.Errorf("the last %d events span the oversized one: got %v, want %v", limit, got, want)
+		}
+	}
+}

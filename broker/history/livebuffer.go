@@ -28,6 +28,10 @@ type LiveEventBuffer struct {
 	arrivedUpTo map[wire.Source]uint64 // the highest publication number of each source, including dropped records
 	released    wire.ReleaseSet        // the effect of the held copies, which are not among the records
 
+	// omittedCount counts the publications that were too large for the history. nextIndexAtOmission
+	// is the result of NextIndex when the latest one arrived.
+	omittedCount, nextIndexAtOmission int
+
 	droppedCount    int           // how many of the oldest records were dropped because of the limits
 	droppedArrivals []liveArrival // the latest maxDroppedArrivals of them, oldest first
 	// lastDroppedBySequence holds the highest number among the dropped records of up to
@@ -74,8 +78,13 @@ func (b *LiveEventBuffer) Add(
 	}
 
 	frame := AppendRecordFrame(nil, f)
+	if !limits.Fits(len(frame) - f.Filter.TemporaryBytes()) {
+		b.AddOmission()
+		return
+	}
+
 	key := f.Key()
-	if !limits.Fits(len(frame)-f.Filter.TemporaryBytes()) || b.hasDropped(key) {
+	if b.hasDropped(key) {
 		return
 	}
 
@@ -86,6 +95,27 @@ func (b *LiveEventBuffer) Add(
 	for len(b.records) > 2*limits.Events+spareLiveEvents || b.bytes/liveBytesFactor > limits.Bytes {
 		b.dropOldest()
 	}
+}
+
+// AddOmission records the arrival of a publication that is too large for the history.
+func (b *LiveEventBuffer) AddOmission() {
+	b.omittedCount++
+	b.nextIndexAtOmission = b.NextIndex()
+}
+
+// OmittedCount returns the number of publications that were too large for the history.
+func (b *LiveEventBuffer) OmittedCount() int { return b.omittedCount }
+
+// SpansOmission reports whether a past of up to limit events reaches back to such a publication
+// that has arrived since OmittedCount returned since. The fetch may have come too early for its mark.
+func (b *LiveEventBuffer) SpansOmission(since, limit int, past *PastEvents) bool {
+	if b.omittedCount == since {
+		return false
+	}
+
+	later := b.records[max(b.nextIndexAtOmission-b.droppedCount, 0):]
+	return len(past.Events) < limit ||
+		!slices.ContainsFunc(later, func(r wire.HistoryRecord) bool { return r.ID == past.Events[0].ID })
 }
 
 // IsStoredUpTo reports whether stored has every publication that arrived from startIndex until its

@@ -76,7 +76,7 @@ func ConfigForQuery(realms *route.Realms, q *route.Query) *route.HistoryConfig {
 func Respond(q *route.Query, h *route.HistoryConfig, events []*topics.HistoryEvent) route.Response {
 	return route.Response{Make: func() route.Response {
 		a := encodeSelectedEvents(q, h.Match, events)
-		a.Evicted = *h != route.HistoryConfig{} && startsAtUnknownPublication(&q.History, events)
+		a.Evicted = a.Evicted || (*h != route.HistoryConfig{} && startsAtUnknownPublication(&q.History, events))
 		return a
 	}}
 }

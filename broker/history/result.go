@@ -1,6 +1,8 @@
 package history
 
 import (
+	"slices"
+
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
@@ -21,7 +23,13 @@ type resultEncoder struct {
 
 // encodeSelectedEvents returns the response whose arguments are the events that q selects.
 func encodeSelectedEvents(q *route.Query, match wamp.Match, events []*topics.HistoryEvent) route.Response {
-	return new(resultEncoder).encode(q, match, q.History.Select(events))
+	selected := q.History.Select(events)
+	isOmission := func(e *topics.HistoryEvent) bool { return e.IsOmission }
+	spansOmission := slices.ContainsFunc(selected, isOmission)
+
+	a := new(resultEncoder).encode(q, match, slices.DeleteFunc(selected, isOmission))
+	a.Evicted = spansOmission
+	return a
 }
 
 // encode returns the response whose arguments are the events. Its payload is valid until the next

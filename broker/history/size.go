@@ -82,6 +82,18 @@ func CheckRecordSize(f *wire.Frame, frameBytes int, limits route.TopicLimits) Ov
 	return checkSize(frameBytes-f.Filter.TemporaryBytes(), limits.Bytes)
 }
 
+// Fits reports whether a history with per_topic accepts a publication that has its sequence number.
+func Fits(f *wire.Frame, limits route.TopicLimits) bool {
+	if f.IsHeldCopy() { // its record has no payload
+		return true
+	}
+
+	var scratch [256]byte
+	header := *f
+	header.Payload.Raw = nil
+	return !CheckRecordSize(f, len(AppendRecordFrame(scratch[:0], &header))+len(f.Payload.Raw), limits).TooLarge()
+}
+
 // MaxRecordBytes returns the largest size that AppendRecordFrame can produce for a publication that
 // has no sequence number yet. It may overwrite the capacity of scratch.
 func MaxRecordBytes(f *wire.Frame, scratch []byte) int {

@@ -119,8 +119,8 @@ func (s *Store) Recording() int { return len(s.logsBySubscription) }
 func (s *Store) Records(subscription uint64) bool { return s.logsBySubscription[subscription] != nil }
 
 // Record adds a publication to the histories of the subscriptions that it matches. at is the time
-// of its arrival, in Unix milliseconds. A history for which the publication is too large stays
-// unchanged. Record then returns false, and LastSkipped has the sizes.
+// of its arrival, in Unix milliseconds. A history for which the publication is too large gets an
+// omission. Record then returns false, and LastSkipped has the sizes.
 func (s *Store) Record(at int64, f *wire.Frame, matches []*topics.Entry) bool {
 	if FiltersBySessionID(&f.Filter) || f.Flags&wire.FlagLocalCopy != 0 {
 		return true
@@ -148,18 +148,27 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*topics.Entry) bool {
 		if body == nil {
 			body = wire.AppendWithoutSequenceFields(nil, f)
 		}
+		l.dropDatesAfter(maxDate)
+
 		size := checkSize(len(body)-f.Filter.TemporaryBytes(), l.events.MaxBodyBytes(wamp.UnsafeString(f.URI)))
 		if size.TooLarge() {
 			s.lastSkipped = size
 			fitsAll = false
-			continue
+			l.events.Add(&topics.HistoryEvent{
+				ID:         f.ID,
+				At:         at,
+				Topic:      string(f.URI),
+				Publisher:  f.From.Session,
+				Date:       date,
+				IsOmission: true,
+			})
+		} else {
+			if e == nil {
+				e = parseEvent(at, date, string(body))
+			}
+			l.events.Add(e)
 		}
 
-		if e == nil {
-			e = parseEvent(at, date, string(body))
-		}
-		l.dropDatesAfter(maxDate)
-		l.events.Add(e)
 		l.latestDate = max(l.latestDate, date)
 		s.countDurableChange(l)
 	}
@@ -170,6 +179,10 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*topics.Entry) bool {
 func (s *Store) release(l *Log, heldCopy *wire.Frame) {
 	isRecipient := func(authID []byte) bool { return heldCopy.Filter.Admits(0, wamp.UnsafeString(authID), "") }
 	l.events.Replace(heldCopy.ID, func(e *topics.HistoryEvent) *topics.HistoryEvent {
+		if e.IsOmission {
+			return e
+		}
+
 		s.countDurableChange(l)
 		return parseEvent(e.At, e.Date, wire.LiftExclusion(e.Body, isRecipient))
 	})

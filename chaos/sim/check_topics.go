@@ -18,6 +18,7 @@ import (
 //     precedes it.
 //   - A result without a notice lacks an acknowledged event only if it is full of events that may
 //     be newer. Each publication counts once, however often it was retried.
+//   - A result without a notice does not span an event that was too large for the history.
 //   - A notice has a cause.
 //
 // The exceptions and causes are in the doc.go of internal/cluster/pertopic and
@@ -51,6 +52,35 @@ func (c *historyChecker) checkRead(x *historyRead) {
 	countIf(&c.counters.CursorsChecked, x.cursor != nil)
 	c.checkTimestamps(x)
 	c.checkComplete(x)
+	c.checkOmissions(x)
+}
+
+// checkOmissions checks that newer events have displaced each oversized one from a result without a
+// notice.
+func (c *historyChecker) checkOmissions(x *historyRead) {
+	if x.clockWasSkewed || x.missesHolder {
+		return
+	}
+
+	for _, e := range x.topic.events {
+		// The simulator does not track the copies of a mark, so any later fault may have lost them.
+		mayBeLost := x.mayBeIncomplete || x.lastFaultAt >= e.firstSentAt
+		if !e.isOversized || !e.wasAckedBefore(x.sentAt) || mayBeLost || e.mayBeCleared() ||
+			c.mayHaveExpired(e, x.receivedAt) {
+			continue
+		}
+
+		frontier := x.order().frontierOf(e)
+		followsReturned := slices.ContainsFunc(x.returned, func(r returnedEvent) bool {
+			return !r.isLive && frontier.follows(r.historyEvent)
+		})
+		isCutOff := x.cursor != nil || (x.limit > 0 && len(x.returned) == x.limit) ||
+			c.mayBeDisplaced(e, x.order(), true)
+		if followsReturned || (x.cursor != nil && frontier.follows(x.cursor)) || !isCutOff {
+			c.reportViolation("%v has no notice, but spans the oversized %v: %v", x, e, x.payloadIndexes())
+			return
+		}
+	}
 }
 
 // checkEventsAreValid reports whether the result has only recordable events of its topic, each once
@@ -345,11 +375,16 @@ func (c *historyChecker) mayLackCursor(x *historyRead) bool {
 		c.mayBeDisplaced(x.cursor, x.order(), false)
 }
 
-// mayHaveDroppedEarly reports whether an eviction, a retry or a fault may have removed an event
-// that would still fit in the history. Such a cause ends when the events published since then
-// exceed the limits.
+// mayHaveDroppedEarly reports whether an eviction, a retry, a fault or its own size may have removed
+// an event that would still be in the history. Such a cause ends when the events published since
+// then exceed the limits.
 func (c *historyChecker) mayHaveDroppedEarly(x *historyRead) bool {
 	causeAt := max(x.topic.evictedAt, x.topic.lastRetryAt, x.lastFaultAt)
+	for _, e := range x.topic.events {
+		if e.isOversized {
+			causeAt = max(causeAt, x.order().recordedBy(e)-maxRequestFlightTime, e.lastSentAt)
+		}
+	}
 	if causeAt == 0 {
 		return false
 	}

@@ -180,6 +180,11 @@ func TestHistoryCheckerFindsPlantedFaults(t *testing.T) {
 			s.topic.events[1].isOversized = true
 			s.read(complete, 2)
 		}, "lacks event 0"},
+		{"a read spans an oversized event", func(s *scriptedHistory) {
+			s.publish("abc")
+			s.topic.events[1].isOversized = true
+			s.read(complete, 0, 2)
+		}, "spans the oversized event 1"},
 		{"a wrong clock misplaces its own event", func(s *scriptedHistory) {
 			s.publish("abcd")
 			s.topic.events[3].orderedAfter = 0

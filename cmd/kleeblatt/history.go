@@ -84,8 +84,8 @@ func runHistory(ctx context.Context, args []string, io stdio) error {
 
 	switch {
 	case h.HasEvictedEvents:
-		io.printErr("warning: events are missing, " +
-			"because limits.history_bytes or a smaller limit of the history has evicted them")
+		io.printErr("warning: events are missing, because they were too large for the history, " +
+			"or limits.history_bytes or a smaller limit of the history has evicted them")
 	case h.Truncated:
 		io.printErr("the topic has had older events, which the limits of its history have displaced")
 	case len(h.Events) == 0 && h.Complete:

@@ -145,10 +145,14 @@ func (m *recordMerger) mergePendingHistory() {
 
 		dropped := map[uint64]bool{}
 		for _, e := range m.pendingHistoryEvents {
-			dropped[e.ID] = true
+			if !e.IsOmission {
+				dropped[e.ID] = true
+			}
 		}
 		for _, e := range store.Events(realm, &h.HistoryConfig) {
-			delete(dropped, e.ID)
+			if !e.IsOmission {
+				delete(dropped, e.ID)
+			}
 		}
 		m.OverLimit += len(dropped)
 		m.evictedEventsByRealm[h.realm] += len(dropped)

@@ -41,8 +41,10 @@ const (
 	OpAwaitKeptSubscriptionsApplied
 	// reports that the worker's event store is sealed, and that its replicas have all its events
 	OpEventStoreSealed
-	OpReplicationStalled  // reports that the worker's kept publications have waited too long for a replica
-	OpRecordInHistory     // adds the publication frame in Element to the history of its topic
+	OpReplicationStalled // reports that the worker's kept publications have waited too long for a replica
+	// OpRecordInHistory adds the publication frame in Op.Element to the history of its topic. Without
+	// a frame, the history of (Realm, URI) records that an event was too large for it.
+	OpRecordInHistory
 	OpAdvanceHistoryClock // orders the following events of per-topic histories after HistoryClock
 
 	// OpJoinRoom adds the wire.Member in Op.Element to its room (the members of one topic with

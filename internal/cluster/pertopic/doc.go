@@ -136,6 +136,9 @@
 // forgets an unexpired eviction only if there are too many realms and entries for even the coarsest
 // filters (evicted.go).
 //
+// An event that is too large for its history leaves the same mark (RecordOmission), which its
+// PUBLISHED waits for. Reads thus report it, and it displaces no event.
+//
 // The loss of both copies leaves no mark. Package roll reports it to the operator instead.
 //
 // Checked by TestReadFollowsALogThatMovesBetweenTwoResponses, TestEvictedRoomDoesNotPassForANewOne,
@@ -244,8 +247,8 @@
 //
 // A read has the notice evicted in these cases:
 //
-//   - It reaches events that a budget, or a smaller per_topic or bytes than today's, has dropped.
-//     That ends when newer events have displaced them.
+//   - It reaches events that a budget, or a smaller per_topic or bytes than today's, has dropped,
+//     or that were too large. That ends when newer events have displaced them.
 //   - A node has dropped events to make space for retries before it could recognize them, or cannot
 //     tell a retry from an event that a wrong clock has stamped. That ends at the latest when newer
 //     events have filled the topic.

@@ -273,6 +273,31 @@ func (h *Histories) AdvanceClock(clock int64) {
 // is true, Host.AcknowledgePublications is called once the event is replicated.
 func (h *Histories) Record(frame string, worker uint8, awaited bool) {
 	t, stamp := h.storePublication(frame, awaited)
+	h.replicateChange(t, stamp, worker, awaited)
+}
+
+// RecordOmission is Record for a publication that is too large for the history of the topic k. It
+// leaves the mark of an eviction, so that reads which reach back to the event have a notice.
+func (h *Histories) RecordOmission(k Key, worker uint8, awaited bool) {
+	var t *Topic
+	var stamp int64
+	if entry, ok := h.policy.TopicHistories(k.Realm).Entry(k.Topic); ok {
+		t, stamp = h.storeOmission(k, entry)
+	}
+	h.replicateChange(t, stamp, worker, awaited)
+}
+
+func (h *Histories) storeOmission(k Key, entry route.TopicHistory) (t *Topic, stamp int64) {
+	stamp, _ = h.clock.stampNewEvent()
+	t = h.mergeLocalEvents(k, entry, &dropSummary{Bounds: Bounds{evictedUpToTimestamp: stamp}}, nil)
+	if t.IsRemoved() && entry.Disks > 0 { // the store does this only for the topics that it may evict
+		h.evictions.record(cellOfTopic(k, entryHashOf(entry.Match, entry.Pattern), entry.MaxAge, stamp))
+	}
+	return t, stamp
+}
+
+// replicateChange sends a change of t, which may be nil, to its replicas.
+func (h *Histories) replicateChange(t *Topic, stamp int64, worker uint8, awaited bool) {
 	if t != nil && !t.IsRemoved() {
 		h.nodes.queueLocalChange(t, stamp)
 	}
@@ -300,8 +325,8 @@ func (h *Histories) storePublication(frame string, awaited bool) (t *Topic, stam
 	}
 
 	if !entry.Fits(len(frame) - f.Filter.TemporaryBytes()) {
-		h.oversizedEventCount++
-		return nil, 0
+		h.oversizedEventCount++ // a reload has just lowered the limit
+		return h.storeOmission(k, entry)
 	}
 
 	stamp, at := h.clock.stampNewEvent()

@@ -66,8 +66,9 @@ type Bounds struct {
 	lastTrimmed           logPosition
 	eventLimit, byteLimit int
 	// evictedUpToTimestamp is the timestamp of the latest event that some node has dropped although
-	// it may fit the limits, usually because of the memory budget. Other copies do not drop that
-	// event, but a read that reaches back to this time is reported as possibly incomplete.
+	// it may fit the limits, usually because of the memory budget, or that was too large to record.
+	// Other copies do not drop that event, but a read that reaches back to this time is reported as
+	// possibly incomplete.
 	evictedUpToTimestamp int64
 	// clearedAt is the timestamp of the latest Clear. Every copy deletes the events with an earlier
 	// timestamp.

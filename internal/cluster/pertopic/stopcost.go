@@ -106,6 +106,11 @@ func (ns *nodeSet) successorsOf(t *Topic) [replicaCount]*replica {
 // (headroom.go), so the cluster is then full. The marks are stored and move with the topics, so a
 // node that has just restarted has them too.
 func (h *Histories) hasEvictionMarks() bool {
+	// An event that is too large leaves the same mark, also in a store with plenty of space.
+	if s := &h.store; s.EvictedEventCount() == 0 && s.Bytes() < s.BudgetBytes/8*7 {
+		return false
+	}
+
 	return h.evictions.table.size > 0 ||
 		slices.ContainsFunc(h.store.topicList, func(t *Topic) bool {
 			return !t.isSynced() && t.bounds().truncation().EvictedUpToStamp != 0

@@ -32,7 +32,7 @@ type History struct {
 	Events      []HistoryEvent `json:"events"`           // the stored events, oldest first
 	Complete    bool           `json:"complete"`         // every node that may have events has responded
 	AbsentNodes []string       `json:"absent,omitempty"` // the nodes that are known to be missing
-	// some events were evicted before the history reached its own limits
+	// some events were too large, or were evicted before the history reached its own limits
 	HasEvictedEvents bool `json:"evicted,omitempty"`
 	// older events were dropped because of a limit; set only for per_topic histories
 	Truncated bool `json:"more,omitempty"`

@@ -117,7 +117,12 @@ func (a HistoryAdmin) getPatternHistory(realm, topic string, h *route.HistoryCon
 	})
 
 	for _, e := range r.events {
-		if e.Topic == topic || h.Topic == topic {
+		switch {
+		case e.Topic != topic && h.Topic != topic:
+			continue
+		case e.IsOmission:
+			r.HasEvictedEvents = true
+		default:
 			r.Events = append(r.Events, decodeHistoryEvent(e.At, e.Body))
 		}
 	}

@@ -166,8 +166,10 @@ func (l *historyListing) addPatternHistory(loop ClusterAdmin, h *route.HistoryCo
 	}
 
 	for _, e := range events {
-		l.add(e.Topic)
-		l.inPatternHistory[e.Topic] = true
+		if !e.IsOmission {
+			l.add(e.Topic)
+			l.inPatternHistory[e.Topic] = true
+		}
 	}
 	l.result.Complete = l.result.Complete && isComplete
 	return nil

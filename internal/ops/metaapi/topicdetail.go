@@ -75,7 +75,7 @@ func (s *Service) DescribeTopic(q admin.TopicQuery, done func(*admin.TopicDetail
 			x := &d.Histories[at]
 			x.Incomplete = !complete || s.anyPeerMissing()
 			for _, e := range events {
-				if e.Topic == q.Topic {
+				if e.Topic == q.Topic && !e.IsOmission {
 					x.EventCount++
 					x.Bytes += len(e.Body)
 				}

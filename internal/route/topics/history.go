@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 )
 
 // HistoryEvent is a publication in an event history (advanced/pubsub_event_history.md).
@@ -19,6 +20,21 @@ type HistoryEvent struct {
 	// Date orders the event among those that have one. It is the time that the publisher's node has
 	// given the event, in Unix microseconds, or 0 if that is unknown.
 	Date int64
+	// IsOmission is set if this only marks the place of an event that was too large for the history.
+	IsOmission bool
+}
+
+// Omission returns the mark that takes the place of e. It has no filter, because the filter may be
+// the reason why e is too large.
+func (e *HistoryEvent) Omission() *HistoryEvent {
+	return &HistoryEvent{
+		ID:         e.ID,
+		At:         e.At,
+		Topic:      strings.Clone(e.Topic),
+		Publisher:  e.Publisher,
+		Date:       e.Date,
+		IsOmission: true,
+	}
 }
 
 // historyEventOverhead approximates an event's memory besides its strings: the struct and the
@@ -28,6 +44,10 @@ const historyEventOverhead = 400
 // maxTemporaryBytes is how much of the events' [Filter.TemporaryBytes] a history holds in addition
 // to its limit.
 const maxTemporaryBytes = 16 << 20
+
+// maxOmissionBytes is how much a history holds of omissions in addition to its limit. That is about
+// 1,000 of them.
+const maxOmissionBytes = 512 << 10
 
 // compareDates orders events by date. The ID breaks a tie, so that all replicas agree.
 func compareDates(a, b *HistoryEvent) int {
@@ -40,7 +60,7 @@ func (e *HistoryEvent) size() int {
 
 // History holds the most recent events of one subscription in the order of their dates, or else of
 // their arrival. It evicts the oldest events when it exceeds EventsMax or BytesMax. An event that
-// alone exceeds BytesMax is discarded, and displaces no other event.
+// alone exceeds BytesMax leaves only an omission, which displaces no other event.
 type History struct {
 	// The maximum number of events, and their maximum approximate size in bytes.
 	EventsMax, BytesMax int
@@ -49,6 +69,8 @@ type History struct {
 	publicationIDs map[uint64]bool
 	totalBytes     int
 	temporaryBytes int // not included in totalBytes
+	omissionCount  int
+	omissionBytes  int // not included in totalBytes
 	checkedBytes   int // the value of BytesMax that every single event is known to fit in
 	replacedIndex  int // where Replace has last found an event
 }
@@ -59,15 +81,18 @@ func (h *History) MaxBodyBytes(topic string) int {
 	return h.BytesMax - historyEventOverhead - len(topic)
 }
 
-// Events returns the events, oldest first. The slice is valid until the history changes. The events
-// themselves are immutable.
+// Events returns the events and omissions, oldest first. The slice is valid until the history
+// changes. The events themselves are immutable.
 func (h *History) Events() []*HistoryEvent { return h.events }
 
-// Add inserts e by its date, or appends it if it has none. It does nothing if e is too large, or
-// the history already contains its publication ID. The history takes ownership of e.
+// Add inserts e by its date, or appends it if it has none. It does nothing if the history already
+// contains its publication ID. The history takes ownership of e.
 func (h *History) Add(e *HistoryEvent) {
-	if _, known := h.publicationIDs[e.ID]; known || e.size() > h.BytesMax {
+	if _, known := h.publicationIDs[e.ID]; known {
 		return
+	}
+	if e.size() > h.BytesMax {
+		e = e.Omission()
 	}
 
 	if h.publicationIDs == nil {
@@ -94,6 +119,12 @@ func (h *History) placeOf(e *HistoryEvent) int {
 
 // account adds an event's size to the totals, or subtracts it if sign is -1.
 func (h *History) account(e *HistoryEvent, sign int) {
+	if e.IsOmission {
+		h.omissionCount += sign
+		h.omissionBytes += sign * e.size()
+		return
+	}
+
 	h.totalBytes += sign * e.size()
 	h.temporaryBytes += sign * e.Filter.TemporaryBytes()
 }
@@ -126,40 +157,43 @@ func (h *History) Merge(others []*HistoryEvent) {
 
 	h.temporaryBytes = 0
 	h.totalBytes = 0
+	h.omissionCount = 0
+	h.omissionBytes = 0
 	h.publicationIDs = make(map[uint64]bool, len(h.events))
 	for _, e := range h.events {
 		h.publicationIDs[e.ID] = true
 		h.account(e, 1)
 	}
 
-	h.discardOversized()
+	h.omitOversized()
 	h.evictOverLimit()
 }
 
-// discardOversized removes the events that alone exceed BytesMax. They come from a replica with a
+// omitOversized replaces the events that alone exceed BytesMax. They come from a replica with a
 // higher limit, or were added before the limit was lowered.
-func (h *History) discardOversized() {
+func (h *History) omitOversized() {
 	h.checkedBytes = h.BytesMax
-	h.events = slices.DeleteFunc(h.events, func(e *HistoryEvent) bool {
-		if e.size() <= h.BytesMax {
-			return false
+	for i, e := range h.events {
+		if e.size() > h.BytesMax && !e.IsOmission {
+			h.account(e, -1)
+			h.events[i] = e.Omission()
+			h.account(h.events[i], 1)
 		}
-
-		h.account(e, -1)
-		delete(h.publicationIDs, e.ID)
-		return true
-	})
+	}
 }
 
 func (h *History) evictOverLimit() {
 	if h.checkedBytes != h.BytesMax {
-		h.discardOversized()
+		h.omitOversized()
 	}
 
 	n := 0
 	for ; n < len(h.events); n++ {
-		hasTooManyEvents := len(h.events)-n > h.EventsMax
-		if !hasTooManyEvents && h.totalBytes+max(h.temporaryBytes-maxTemporaryBytes, 0) <= h.BytesMax {
+		// An omission ends when its event would have been displaced.
+		eventCount := len(h.events) - n - h.omissionCount
+		hasTooManyEvents := eventCount > h.EventsMax || (eventCount == h.EventsMax && h.events[n].IsOmission)
+		bytes := h.totalBytes + max(h.temporaryBytes-maxTemporaryBytes, 0) + max(h.omissionBytes-maxOmissionBytes, 0)
+		if !hasTooManyEvents && bytes <= h.BytesMax {
 			break
 		}
 
@@ -204,8 +238,9 @@ func (q *HistoryQuery) MayRead(f *Filter) bool {
 	return f.Admits(q.Session, q.AuthID, q.AuthRole)
 }
 
-// Select returns the matching events in the requested order. A bound on a publication ID that is
-// not in events, for example because it was evicted, is ignored.
+// Select returns the matching events in the requested order, and the omissions among them, which do
+// not count towards the limit. A bound on a publication ID that is not in events, for example
+// because it was evicted, is ignored.
 func (q *HistoryQuery) Select(events []*HistoryEvent) (out []*HistoryEvent) {
 	from := 0
 	until := len(events)
@@ -234,8 +269,17 @@ func (q *HistoryQuery) Select(events []*HistoryEvent) (out []*HistoryEvent) {
 	if q.Reverse {
 		slices.Reverse(out)
 	}
-	if q.Limit > 0 && len(out) > q.Limit {
-		out = out[:q.Limit]
+
+	count := 0
+	for i, e := range out {
+		if e.IsOmission {
+			continue
+		}
+
+		count++
+		if count == q.Limit {
+			return out[:i+1]
+		}
 	}
 	return out
 }

@@ -53,12 +53,12 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 			want = slices.Insert(want, 0, all[i])
 		}
 
-		got := h.Events()
+		got := slices.DeleteFunc(slices.Clone(h.Events()), func(e *HistoryEvent) bool { return e.IsOmission })
 		if !slices.Equal(got, want) {
 			t.Fatalf("the history holds [%v], want [%v]", namesOf(got), namesOf(want))
 		}
-		if len(h.publicationIDs) != len(got) {
-			t.Fatalf("the history indexes %v ids, want %v", len(h.publicationIDs), len(got))
+		if len(h.publicationIDs) != len(h.Events()) {
+			t.Fatalf("the history indexes %v ids, want %v", len(h.publicationIDs), len(h.Events()))
 		}
 	})
 }
@@ -226,9 +226,29 @@ func TestOversizedEventDisplacesNothing(t *testing.T) {
 		addLarge(&h)
 		h.Add(small(3))
 
-		if got := namesOf(h.Events()); got != "1 3" {
-			t.Errorf("%v: the history has the events [%v], want [1 3]", name, got)
+		if got := namesOf(h.Events()); got != "1 2 3" || !h.Events()[1].IsOmission {
+			t.Errorf("%v: the history has [%v], want the events 1 and 3 around the omission 2", name, got)
 		}
+	}
+}
+
+func TestOmissionsAreBounded(t *testing.T) {
+	h := History{EventsMax: 2, BytesMax: 4000}
+	h.Add(&HistoryEvent{ID: 1})
+	add := func(from, until uint64) {
+		for id := from; id < until; id++ {
+			h.Add(&HistoryEvent{ID: id, IsOmission: true})
+		}
+	}
+
+	add(2, 1000)
+	if first := h.Events()[0]; first.ID != 1 {
+		t.Errorf("998 omissions have displaced the events before %d", first.ID)
+	}
+
+	add(1000, 10_000)
+	if n := len(h.Events()); n > 2000 {
+		t.Errorf("the history holds %d omissions, want at most 2,000", n)
 	}
 }
 
