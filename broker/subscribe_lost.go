@@ -8,8 +8,8 @@ import (
 )
 
 // A program for a single router takes a lasting connection as proof that it has missed no event. A
-// realm like Crossbar therefore closes a subscriber when a peer reports events that were lost on
-// their way to it.
+// subscriber of another WAMP library is therefore closed when a peer reports events that were lost
+// on their way to it.
 
 const (
 	// lossCloseInterval spreads a worker's closes over time, and thus the clients' logins.
@@ -46,7 +46,7 @@ func (l *lossCloses) schedule(b *Broker, subscriptions []uint64) {
 
 func (l *lossCloses) scheduleAll(b *Broker) {
 	for slot := range uint32(len(b.core.Sessions.BySlot)) {
-		if s := &b.core.Sessions.BySlot[slot]; s.State != session.StateOpen || !s.Realm.LikeCrossbar {
+		if !b.isClosedAfterLoss(slot) {
 			continue
 		}
 
@@ -91,11 +91,20 @@ func (l *lossCloses) closeDueSessions(b *Broker) {
 	b.core.Timers.Add(session.Timer{DueAt: l.nextCloseAt, Kind: session.LossCloseTimer})
 }
 
+// isClosedAfterLoss reports whether a session is open, and belongs to another WAMP library. In
+// kleeblatt's clients, a subscription without keep is the program's choice.
+func (b *Broker) isClosedAfterLoss(slot uint32) bool {
+	return b.core.Sessions.BySlot[slot].State == session.StateOpen && !b.core.Sessions.OfOwnClient.Has(slot)
+}
+
 // reliesOnEveryEvent reports whether a lost event of a subscription must end the session. Kept
-// subscriptions recover their events, x_newest skips events anyway, and meta events cross no link.
+// subscriptions recover their events, and those with get_retained get corrections. x_newest skips
+// events anyway, and meta events cross no link.
 func (b *Broker) reliesOnEveryEvent(slot uint32, id uint64) bool {
-	s := &b.core.Sessions.BySlot[slot]
-	if s.State != session.StateOpen || !s.Realm.LikeCrossbar || b.isKept(slot, id) {
+	if !b.isClosedAfterLoss(slot) || b.isKept(slot, id) {
+		return false
+	}
+	if b.retainedValues.followersBySlot[slot][id] != nil {
 		return false
 	}
 	if n := b.newestSubscriptions.bySlot[slot]; n != nil && n.intervalsBySubscription[id] != 0 {

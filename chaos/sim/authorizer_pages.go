@@ -57,7 +57,7 @@ func (c *boardClient) String() string {
 }
 
 func (c *boardClient) onOpened() {
-	hello := codec.HelloDetails{Roles: wamp.Roles{
+	hello := codec.HelloDetails{Agent: ownAgent, Roles: wamp.Roles{
 		Publisher: true, Caller: true, Subscriber: true, Callee: true,
 		SubscriberFeatures: wamp.FeatureSubscriptionRevocation,
 		CalleeFeatures:     wamp.FeatureRegistrationRevocation | wamp.FeatureSharedRegistration,

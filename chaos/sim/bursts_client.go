@@ -11,7 +11,8 @@ import (
 )
 
 // burstHello announces the features of progressive calls for both sides.
-const burstHello = `[1,%q,{"roles":{"publisher":{},"subscriber":{},"caller":%[2]s,"callee":%[2]s}}]`
+const burstHello = `[1,%q,{"agent":"` + ownAgent + `",` +
+	`"roles":{"publisher":{},"subscriber":{},"caller":%[2]s,"callee":%[2]s}}]`
 
 const burstCallFeatures = `{"features":{"progressive_call_invocations":true,"progressive_call_results":true,` +
 	`"call_canceling":true}}`

@@ -104,7 +104,7 @@
 // A crashed node's testaments must reach resuming pages and histories once, also after a second
 // crash or a partition (orphans.go).
 //
-// In a realm like Crossbar, subscribers that miss events in a partition or behind a stalled peer
+// Subscribers of other libraries that miss events in a partition or behind a stalled peer
 // must be closed afterwards, and all others must stay (lost_events.go).
 //
 // The replicas of a service freeze, slow down, fail and respond late (services.go).

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -200,9 +201,7 @@ func (c *jsonClient) onOpened() {
 	if c.token != "" {
 		details = `"authmethods":["ticket"],`
 	}
-	if c.agent != "" {
-		details += fmt.Sprintf(`"agent":%q,`, c.agent)
-	}
+	details += fmt.Sprintf(`"agent":%q,`, cmp.Or(c.agent, ownAgent))
 
 	roles := `"publisher":{},"subscriber":{` + c.subscriberRole + `},"caller":{}`
 	if c.isCallee {

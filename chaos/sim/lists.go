@@ -209,7 +209,11 @@ func (c *listClient) subscribe(topic string, awaited wamp.MessageType, then func
 }
 
 func (c *listClient) onOpened() {
-	hello := codec.HelloDetails{Roles: wamp.Roles{Caller: true, Subscriber: true}, AuthMethods: []string{"ticket"}}
+	hello := codec.HelloDetails{
+		Agent:       ownAgent,
+		Roles:       wamp.Roles{Caller: true, Subscriber: true},
+		AuthMethods: []string{"ticket"},
+	}
 	c.conn.send(codec.AppendHello(nil, c.conn.serializer, listsRealm, &hello))
 }
 

@@ -12,19 +12,20 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// With the feature lost-events, a run is followed by a second world with a realm like Crossbar. One
-// node publishes, while another is cut off or stalled. Then:
+// With the feature lost-events, a run is followed by a second world with a default realm, and one
+// like Crossbar. One node publishes, while another is cut off or stalled. Then:
 //
-//   - A plain subscriber gets every event, or is closed with kleeblatt.close.events_lost.
+//   - A plain subscriber of another library gets every event, or is closed with events_lost.
 //   - No session is closed during a partition, and none after a short one with little traffic.
 //   - The subscribers of a quiet topic stay, unless the partition has outlasted cluster.retain.
-//   - So do those on the publisher's node, with x_keep, or in another realm.
+//   - So do those on the publisher's node, with x_keep or get_retained, and kleeblatt's clients.
 //   - The subscribers that join afterwards stay, also on a node that has restarted.
 
 const (
 	ruleLostEvents = "a subscriber that has missed events is closed"
 
 	crossbarRealm = "like.crossbar"
+	otherAgent    = "another library"
 	// lossLinkTimeout is how long the links of that world buffer events without a connection.
 	lossLinkTimeout = 6 * time.Second
 	// lossRetention is its cluster.retain, which only some of its partitions outlast.
@@ -41,7 +42,7 @@ type lossScene struct {
 	world            *World
 	counters         *strictnessCounters
 	source, affected *site
-	publishers       []*jsonClient // one for each realm
+	publisher        *jsonClient
 	published        map[string]int
 	subscribers      []*lossSubscriber
 
@@ -56,7 +57,7 @@ type lossSubscriber struct {
 	description string
 	site        *site
 	topic       string
-	isPlain     bool // it has a subscription without options in crossbarRealm
+	isPlain     bool // it has another library, and a subscription without options
 	received    int
 }
 
@@ -110,7 +111,7 @@ func (s *lossScene) play() {
 	order := w.random.Perm(len(w.sites))
 	s.source = w.sites[order[0]]
 	s.affected = w.sites[order[1]]
-	s.publishers = []*jsonClient{w.connectJSON(s.source, crossbarRealm), w.connectJSON(s.source, "realm1")}
+	s.publisher = w.connectJSON(s.source, pickRandom(w.random, []string{crossbarRealm, "realm1"}))
 	s.subscribeEverywhere()
 
 	pickRandom(w.random, []func(){
@@ -142,25 +143,27 @@ func (s *lossScene) subscribeEverywhere() {
 
 	for _, at := range s.world.sites {
 		for _, topic := range lossTopics {
-			s.subscribe(at, crossbarRealm, topic, "{}")
+			s.subscribe(at, otherAgent, topic, "{}")
 		}
-		s.subscribe(at, crossbarRealm, "quiet", "{}")
-		s.subscribe(at, crossbarRealm, "feed.steady", `{"x_keep":true}`)
-		s.subscribe(at, "realm1", "feed.steady", "{}")
+		s.subscribe(at, otherAgent, "quiet", "{}")
+		s.subscribe(at, otherAgent, "feed.steady", `{"x_keep":true}`)
+		s.subscribe(at, otherAgent, "feed.steady", `{"get_retained":true}`)
+		s.subscribe(at, ownAgent, "feed.steady", "{}")
 	}
 	s.world.advanceRandomTime(2*time.Second, 3*time.Second)
 }
 
-func (s *lossScene) subscribe(at *site, realm, topic, options string) {
+func (s *lossScene) subscribe(at *site, agent, topic, options string) {
 	x := &lossSubscriber{
-		client:      s.world.connectJSON(at, realm),
-		description: fmt.Sprintf("the subscriber of %s %s in %s on %s", topic, options, realm, at.name),
+		client:      s.world.connectJSON(at, s.publisher.realm),
+		description: fmt.Sprintf("the subscriber of %s %s with %s on %s", topic, options, agent, at.name),
 		site:        at,
 		topic:       topic,
-		isPlain:     realm == crossbarRealm && options == "{}",
+		isPlain:     agent == otherAgent && options == "{}",
 	}
 	s.subscribers = append(s.subscribers, x)
 
+	x.client.agent = agent
 	x.client.onEvent = func([]any) { x.received++ }
 	x.client.onEnd = func([]any) {
 		if s.isPartitioned {
@@ -170,19 +173,15 @@ func (s *lossScene) subscribe(at *site, realm, topic, options string) {
 	x.client.request(ignoreResponse, wamp.Subscribe, `%s,%q`, options, topic)
 }
 
-func (s *lossScene) publish(publisher *jsonClient, topic string, bytes int) {
-	publisher.request(ignoreResponse, wamp.Publish, `{},%q,[%q]`, topic, strings.Repeat("x", bytes))
-	if publisher.realm == crossbarRealm {
-		s.published[topic]++
-	}
+func (s *lossScene) publish(topic string, bytes int) {
+	s.publisher.request(ignoreResponse, wamp.Publish, `{},%q,[%q]`, topic, strings.Repeat("x", bytes))
+	s.published[topic]++
 }
 
 func (s *lossScene) publishFor(d time.Duration) {
 	w := s.world
 	for end := w.now + int64(d); w.now < end; w.advanceRandomTime(200*time.Millisecond, 400*time.Millisecond) {
-		for _, p := range s.publishers {
-			s.publish(p, "feed.steady", 1)
-		}
+		s.publish("feed.steady", 1)
 	}
 }
 
@@ -190,14 +189,14 @@ func (s *lossScene) publishFor(d time.Duration) {
 // The late one usually finds the link down.
 func (s *lossScene) partition(d time.Duration) {
 	w := s.world
-	s.publish(s.publishers[0], "feed.first", 1+w.random.IntN(w.params.linkWindowBytes/3))
+	s.publish("feed.first", 1+w.random.IntN(w.params.linkWindowBytes/3))
 	w.advanceRandomTime(0, 4*(w.params.maxPacketDelay+w.params.maxClientDelay))
 
 	others := slices.DeleteFunc(slices.Clone(w.sites), func(x *site) bool { return x == s.affected })
 	w.faultInjector.partitionGroups([]*site{s.affected}, others, d)
 	s.isPartitioned = true
 	w.scheduleAfter(d, func() { s.isPartitioned = false })
-	w.scheduleAfter(d-time.Second, func() { s.publish(s.publishers[0], "feed.late", 1) })
+	w.scheduleAfter(d-time.Second, func() { s.publish("feed.late", 1) })
 	s.publishFor(d)
 }
 
@@ -225,7 +224,7 @@ func (s *lossScene) stall() {
 
 	s.affected.process.setPaused(true)
 	for range 2 * w.params.linkWindowBytes / eventBytes {
-		s.publish(s.publishers[0], "feed.first", eventBytes)
+		s.publish("feed.first", eventBytes)
 		w.advanceRandomTime(0, time.Millisecond)
 	}
 	s.publishFor(w.randomDuration(300*time.Millisecond, 2*time.Second))

@@ -70,7 +70,7 @@ func (c *strictnessCounters) summary(out io.Writer) {
 	}
 
 	if c.SparedAfterLoss > 0 {
-		fmt.Fprintf(out, "realms like Crossbar: %d subscribers closed after a loss, %d spared\n",
+		fmt.Fprintf(out, "other WAMP libraries: %d subscribers closed after a loss, %d spared\n",
 			c.ClosedAfterLoss, c.SparedAfterLoss)
 	}
 

@@ -49,7 +49,7 @@ func (s *viewerScene) connect(name, topic string) *viewerClient {
 }
 
 func (c *viewerClient) onOpened() {
-	details := &codec.HelloDetails{Roles: wamp.Roles{Publisher: true, Subscriber: true}}
+	details := &codec.HelloDetails{Agent: ownAgent, Roles: wamp.Roles{Publisher: true, Subscriber: true}}
 	c.conn.send(codec.AppendHello(nil, c.conn.serializer, viewerRealm, details))
 }
 

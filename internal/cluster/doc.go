@@ -17,7 +17,7 @@
 //	peer*.go           each peer's state, slot, link events, stale entries, traits and health
 //	near*.go           the peers for which responses wait
 //	forward*.go        frames between the workers and the links
-//	lostevents.go      the reports of lost events in realms like Crossbar
+//	lostevents.go      the reports of events that a link has lost
 //	roster.go          the event store's roster
 //	retained*.go       retained events, and the clock by which they expire
 //	testaments.go      the publication of a lost node's testaments by one survivor
@@ -52,10 +52,10 @@
 // # Lost events
 //
 // A link drops events when it is full, and discards its window after a long outage. Its receiver
-// never learns which, so the sender matches each such event of a realm like Crossbar against the
+// never learns which, so the sender matches each such event, unless it is volatile, against the
 // peer's subscriptions. Once the peer is reachable, the sender reports their ids, at most once a
-// second and until the peer responds. The peer's workers then close the subscribers
-// (broker/subscribe_lost.go). No report crosses a partition, so both sides keep
+// second and until the peer responds. The peer's workers then close the subscribers of other WAMP
+// libraries (broker/subscribe_lost.go). No report crosses a partition, so both sides keep
 // serving. A report names the incarnation that the events were for, and a restarted node ignores
 // it.
 //

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
@@ -15,9 +14,9 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// Only the sender knows which events a link has lost. For realms like Crossbar, it records the
-// peer's subscriptions that they were for, and reports those once it routes to the peer again. The
-// peer then closes their subscribers.
+// Only the sender knows which events a link has lost. It records the peer's subscriptions that they
+// were for, and reports those once it routes to the peer again. The peer then closes the
+// subscribers that rely on every event (broker/subscribe_lost.go).
 
 const (
 	lossReportInterval = int64(time.Second)
@@ -86,7 +85,7 @@ func (p *Peer) recordLostEvent(head []byte) {
 	}
 
 	realm := p.cluster.realms.Get(wamp.UnsafeString(name))
-	if !closesAfterLoss(realm) {
+	if realm == nil || wire.IsVolatileHead(head) {
 		return
 	}
 
@@ -103,12 +102,8 @@ func (p *Peer) recordLostEvent(head []byte) {
 // recordUnknownLosses is called when this node can no longer tell which events the peer misses,
 // usually because it discards the peer's subscriptions.
 func (p *Peer) recordUnknownLosses(incarnation gossip.Incarnation) {
-	if slices.ContainsFunc(p.cluster.realms.All(), closesAfterLoss) {
-		p.lostEvents.addAll(incarnation)
-	}
+	p.lostEvents.addAll(incarnation)
 }
-
-func closesAfterLoss(r *route.Realm) bool { return r != nil && r.LikeCrossbar }
 
 // lossReportDueAt returns when reportLostEvents is due, or 0 if it is not. A report waits until
 // the peer is routed to, because its subscribers would otherwise return too early and miss more.
@@ -151,7 +146,7 @@ func (c *Cluster) serveLostEvents(from string, body []byte, respond func([]byte,
 	// Sessions outlast a new incarnation of a running node, but not a restart.
 	isAffected := func(l gossip.Incarnation) bool { return l.Nonce == report.Nonce }
 	if isAffected(c.incarnation) || slices.ContainsFunc(c.tableReplication.earlierIncarnations, isAffected) {
-		c.log.Info("a peer has discarded events for this node; realms like Crossbar close the subscribers",
+		c.log.Info("a peer may have discarded events for this node; closing their subscribers of other WAMP libraries",
 			"node", from)
 		c.workers.Broadcast(worker.Input{Kind: worker.InEventsLost, Loss: &report})
 	}

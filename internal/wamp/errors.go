@@ -226,8 +226,9 @@ const (
 	// Remedy: Reconnect to another node.
 	CloseSystemShutdown = "wamp.close.system_shutdown"
 
-	// CloseEventsLost means that events for the session's subscriptions may have been lost. Realms
-	// with `like: crossbar` and the [sidecar](../clients/sidecar.md) close sessions for this.
+	// CloseEventsLost means that events for the session's subscriptions may have been lost. Nodes
+	// close [other libraries' sessions](../start/guarantees.md#lost-events) for this, and so does
+	// the [sidecar](../clients/sidecar.md).
 	//
 	// Remedy: Reconnect, and load the application's state again.
 	CloseEventsLost = "kleeblatt.close.events_lost"

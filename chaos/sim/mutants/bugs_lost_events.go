@@ -1,6 +1,6 @@
 package mutants
 
-// lostEventMutants break the closes after a loss in realms like Crossbar.
+// lostEventMutants break the closes after a loss.
 var lostEventMutants = []mutant{
 	{
 		"transport/link/path.go",

@@ -227,23 +227,37 @@ func TestCallWhileCalleeMoves(t *testing.T) {
 }
 
 func TestLostEventsCloseOnlyTheirPlainSubscribers(t *testing.T) {
+	for _, realm := range []string{"realm1", likeCrossbar} {
+		t.Run(realm, func(t *testing.T) { testLostEvents(t, realm) })
+	}
+}
+
+func testLostEvents(t *testing.T, realm string) {
 	w := newDropInWorld(t)
 	subscribe := func(agent, options, topic string) *simtest.Tenant {
-		c := joinWithHello(w, 1, likeCrossbar, fmt.Sprintf(`{"agent":%q,"roles":{"subscriber":{}}}`, agent))
+		c := joinWithHello(w, 1, realm, fmt.Sprintf(`{"agent":%q,"roles":{"subscriber":{}}}`, agent))
 		awaitResponse(c, `[32,1,%s,%q]`, options, topic)
 		return c
 	}
 	plain := subscribe("", `{"match":"wildcard"}`, ".busy")
 	wampy := subscribe("Wampy.js v8", `{}`, "lab.busy")
+	goClient := joinWithHello(w, 1, realm,
+		`{"agent":"shop","roles":{"subscriber":{"features":{"x_stored_value":true,"x_limit_changes":true}}}}`)
+	awaitResponse(goClient, `[32,1,{},"lab.busy"]`)
 	spared := map[string]*simtest.Tenant{
-		"quiet":    subscribe("", `{}`, "lab.quiet"),
-		"x_keep":   subscribe("", `{"x_keep":true}`, "lab.busy"),
-		"x_newest": subscribe("", `{"x_newest":100}`, "lab.busy"),
+		"quiet":        subscribe("", `{}`, "lab.quiet"),
+		"x_keep":       subscribe("", `{"x_keep":true}`, "lab.busy"),
+		"x_newest":     subscribe("", `{"x_newest":100}`, "lab.busy"),
+		"get_retained": subscribe("", `{"get_retained":true}`, "lab.busy"),
+		"x_volatile":   subscribe("", `{}`, "lab.cursor"),
+		"JavaScript":   subscribe("kleeblatt.js", `{}`, "lab.busy"),
+		"Go":           goClient,
 	}
 
-	publisher := w.Join(0, likeCrossbar)
+	publisher := w.Join(0, realm)
 	partitionFor(w, time.Minute, func() {
 		awaitResponse(publisher, `[16,1,{},"lab.busy"]`)
+		awaitResponse(publisher, `[16,2,{"x_volatile":true},"lab.cursor"]`)
 		if got := plain.Take(); got != "" {
 			t.Errorf("during the partition, the subscriber got %s", got)
 		}
@@ -257,8 +271,8 @@ func TestLostEventsCloseOnlyTheirPlainSubscribers(t *testing.T) {
 		expectText(t, "the subscriber "+name, awaitResponse(c, `[32,2,{},"other"]`), "[33,2,")
 	}
 
-	counter := w.Join(1, likeCrossbar)
+	counter := w.Join(1, realm)
 	id := messageField(t, awaitResponse(counter, `[32,1,{},"lab.busy"]`), 2)
-	expectText(t, "the subscribers with x_keep and x_newest, and the new one",
-		awaitResponse(counter, `[48,2,{},"wamp.subscription.count_subscribers",[%s]]`, id), "[3]")
+	expectText(t, "the spared subscribers, and the new one",
+		awaitResponse(counter, `[48,2,{},"wamp.subscription.count_subscribers",[%s]]`, id), "[6]")
 }

@@ -161,7 +161,7 @@ func (w *boardWorld) token(user string, claims ...string) string {
 // loginAs logs in, and returns the client and its session id.
 func (w *boardWorld) loginAs(node int, realm, token, features string) (c *simtest.Tenant, session uint64) {
 	c = w.connect(node)
-	c.Must("[4,", `[1,%q,{"authmethods":["ticket"],"roles":%s}]`, realm, features)
+	c.Must("[4,", `[1,%q,{"agent":%q,"authmethods":["ticket"],"roles":%s}]`, realm, simtest.Agent, features)
 	fmt.Sscanf(c.Must("[2,", `[5,%q,{}]`, token), "[2,%d", &session)
 	return c, session
 }

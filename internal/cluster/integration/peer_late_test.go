@@ -112,7 +112,8 @@ func (w *lateWorld) starve(nodes ...int) {
 }
 
 func (w *lateWorld) subscribe(node int, prefix string) *simtest.Tenant {
-	c := w.Join(node, "realm1")
+	hello := fmt.Sprintf(`{"agent":%q,"roles":{"publisher":{},"subscriber":{},"caller":{},"callee":{}}}`, simtest.Agent)
+	c := joinWithHello(w.TenantWorld, node, "realm1", hello)
 	c.Must("[33,", `[32,1,{"match":"prefix"},%q]`, prefix)
 	w.Advance(lateStep)
 	return c

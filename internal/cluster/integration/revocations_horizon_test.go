@@ -57,7 +57,8 @@ func (w banWorld) logIn(node, token string) (c *simtest.Tenant, response string)
 
 	c = &simtest.Tenant{Client: anonymous.Loop.Connect(wamp.JSON, 1<<24)}
 	w.Clients[c.Loop][c.Conn] = c
-	c.Must("[4,", `[1,%q,{"authmethods":["ticket"],"roles":{"publisher":{},"subscriber":{},"caller":{}}}]`, banRealm)
+	c.Must("[4,", `[1,%q,{"agent":%q,"authmethods":["ticket"],"roles":{"publisher":{},"subscriber":{},"caller":{}}}]`,
+		banRealm, simtest.Agent)
 	return c, c.Request(`[5,%q,{}]`, token)
 }
 

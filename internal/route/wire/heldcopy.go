@@ -36,11 +36,7 @@ func temporaryBytes(frame string) int {
 		return 0
 	}
 
-	r.ReadText() // the realm
-	r.ReadText() // the topic
-	r.ReadUint(wamp.MaxID)
-	r.readIdentity(new(Identity))
-	if uint16(r.ReadUint(0xffff))&flagFilter == 0 || topics.Lists(r.ReadUint(0xff))&topics.ExcludesTemporarily == 0 {
+	if r.readPublicationFlags()&flagFilter == 0 || topics.Lists(r.ReadUint(0xff))&topics.ExcludesTemporarily == 0 {
 		return 0
 	}
 
@@ -55,6 +51,15 @@ func temporaryBytes(frame string) int {
 		return 0
 	}
 	return before - len(r.Unread)
+}
+
+// readPublicationFlags returns the flags of a publication whose kind has just been read.
+func (r *Reader) readPublicationFlags() uint16 {
+	r.ReadText() // the realm
+	r.ReadText() // the topic
+	r.ReadUint(wamp.MaxID)
+	r.readIdentity(new(Identity))
+	return uint16(r.ReadUint(0xffff))
 }
 
 // LimitedBytes returns the part of a record's size that counts towards its history's limit.

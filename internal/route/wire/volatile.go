@@ -8,6 +8,13 @@ const FlagVolatile = FlagMoreChunks
 // IsVolatile reports whether f is a publication with FlagVolatile.
 func (f *Frame) IsVolatile() bool { return f.Flags&FlagVolatile != 0 && f.Kind == Publish }
 
+// IsVolatileHead is IsVolatile for the beginning of an encoded frame. It is false if head ends
+// before the flags.
+func IsVolatileHead(head []byte) bool {
+	r := Reader{Unread: head}
+	return r.readFrameKind() == Publish && r.readPublicationFlags()&FlagVolatile != 0 && !r.HasFailed
+}
+
 // A resuming client reports only the ids of the events that it has received. The low bits of an id
 // therefore show whether the event was volatile, so that the node does not wait for its replay.
 const (

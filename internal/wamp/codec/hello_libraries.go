@@ -3,6 +3,8 @@ package codec
 import (
 	"bytes"
 	"strings"
+
+	"kleeblatt/internal/wamp"
 )
 
 // autobahnFeatures is the feature list of autobahn-js 0.9, which its later versions and thruway.js
@@ -47,4 +49,12 @@ func (h *Hello) TakesGoodbyeAsFinal() bool {
 		}
 	}
 	return false
+}
+
+// IsFromOwnClient reports whether one of kleeblatt's clients has sent h. A Go program may set its
+// own agent, so its client is recognised by the features that it has announced since release 0.13.
+// The sidecar passes on its program's agent and features.
+func (h *Hello) IsFromOwnClient() bool {
+	const features = wamp.FeatureStoredValue | wamp.FeatureLimitChanges
+	return bytes.HasPrefix(h.Agent, []byte("kleeblatt")) || h.Roles.SubscriberFeatures&features == features
 }

@@ -14,6 +14,10 @@ import (
 // Serializer is the serializer of the clients that Join returns.
 const Serializer = wamp.MsgPack
 
+// Agent makes a node treat a client like kleeblatt's own, which it does not close after lost events.
+// The clients from Join use it.
+const Agent = "kleeblatt-test"
+
 // Roles are the roles that the clients from Join announce.
 var Roles = wamp.Roles{
 	Publisher: true, Subscriber: true, Caller: true, Callee: true,
@@ -47,7 +51,7 @@ func (w *World) JoinCallee(n *Node, features wamp.Feature) *Client {
 
 func join(l *Loop, roles wamp.Roles) *Client {
 	c := l.Connect(Serializer, 1<<24)
-	c.Send(codec.AppendHello(nil, Serializer, "realm1", &codec.HelloDetails{Roles: roles}))
+	c.Send(codec.AppendHello(nil, Serializer, "realm1", &codec.HelloDetails{Agent: Agent, Roles: roles}))
 	c.Expect(wamp.Welcome)
 	return c
 }
