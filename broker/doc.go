@@ -31,7 +31,8 @@
 // (history_schedule.go).
 //
 // The cluster loop decides whether a retained event fits in its budget, and a publication with
-// x_retain_required waits for that decision (retained_required.go).
+// x_retain_required waits for that decision (retained_required.go). On a node without a peer, the
+// acknowledgement of a durable change waits for its commit (recovery_commits.go).
 //
 // # Corrections
 //

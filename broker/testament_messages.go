@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
@@ -43,7 +45,11 @@ func (b *Broker) AddTestament(slot uint32, callID uint64, m *codec.Message) {
 	publication, _ := b.testaments.publicationOf(slot, m)
 	origin := b.host.AcceptGrant(slot, auth.Publish, wamp.Exact, &publication)
 	b.host.RecordGrant(slot, session.Holding{Kind: session.HeldTestament, ID: b.testaments.lastSortKey(slot)}, origin)
-	b.calls.Reply(callID)
+	if f.Flags&wire.FlagRetain != 0 {
+		b.replyAfterCommit(slot, callID)
+	} else {
+		b.calls.Reply(callID)
+	}
 	b.core.ChargeTableChange(slot, len(f.URI)+len(f.Payload.Raw))
 }
 
@@ -55,8 +61,23 @@ func (b *Broker) FlushTestaments(slot uint32, callID uint64, m *codec.Message) {
 		return
 	}
 
+	hadRetained := b.testaments.hasRetained(slot, scope)
 	b.testaments.discardScope(slot, scope)
-	b.calls.Reply(callID)
+	if hadRetained {
+		b.replyAfterCommit(slot, callID)
+	} else {
+		b.calls.Reply(callID)
+	}
+}
+
+// hasRetained reports whether a session has a testament with the option retain in a scope. A
+// durable realm stores those.
+func (t *testaments) hasRetained(slot uint32, scope wire.Scope) bool {
+	list := t.bySlot[slot]
+	return list != nil && slices.ContainsFunc(list.elementsByScope[scope], func(element string) bool {
+		f, _ := t.parse(element)
+		return f.Flags&wire.FlagRetain != 0
+	})
 }
 
 // authorize checks the right to publish to the testament's topic. It permits a call that has no

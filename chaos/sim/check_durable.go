@@ -11,8 +11,9 @@ import (
 
 // This file checks the guarantee in docs/operate/durability.md. A disk covers (must contain) a
 // write once its node has had that write for 2 s without the disk alarm, or has shut down
-// gracefully. A copy of a disk covers the same writes as the original did, and a damaged or empty
-// disk covers none. See "Exceptions" in internal/store/durable/doc.go.
+// gracefully. If the node reaches no peer, its disk covers a write from the acknowledgement on. A
+// copy of a disk covers the same writes as the original did, and a damaged or empty disk covers
+// none. See "Exceptions" in internal/store/durable/doc.go.
 //
 //   - A node that becomes ready has the retained events, clears and revocations that its own disk
 //     covers, or later ones.
@@ -83,6 +84,26 @@ func (s *durableScenario) markOverdueCommitted(h *durableHost) {
 	default:
 		h.markCommitted(s.world.now - int64(maxCommitDelay))
 	}
+}
+
+// markCommittedIfAlone records that the disk must contain a write that its node has just
+// acknowledged, if the node has had neither a reachable peer nor the disk alarm since before it.
+func (s *durableScenario) markCommittedIfAlone(h *durableHost, x *durableWrite) {
+	s.observeDiskAlarm(h)
+	if max(h.lastPeerSeenAt, h.lastDiskAlarmAt) < x.writtenAt-maxRequestFlightTime {
+		s.world.counters.LoneWritesChecked++
+		h.disk.requiredWrites[x] = true
+	}
+}
+
+// observeDiskAlarm also notices an alarm that has begun and ended since its last call.
+func (s *durableScenario) observeDiskAlarm(h *durableHost) {
+	storage := h.process.simNode.Cluster().Report().Storage
+	if storage.Behind || h.hadDiskAlarm || storage.Delays != h.diskAlarmCount {
+		h.lastDiskAlarmAt = s.world.now
+	}
+	h.hadDiskAlarm = storage.Behind
+	h.diskAlarmCount = storage.Delays
 }
 
 func (d *simulatedDisk) clone() *simulatedDisk {

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"kleeblatt/gossip"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/testing/simnode"
@@ -54,6 +55,11 @@ type durableHost struct {
 	client            *jsonClient
 	uncommittedWrites []writeReceipt
 	lastDiskFaultAt   int64 // when the disk alarm was last seen, or the disk was last swapped or damaged
+
+	lastPeerSeenAt, lastDiskAlarmAt int64
+	// the disk alarm at the last call of observeDiskAlarm, and how often it had been raised
+	hadDiskAlarm   bool
+	diskAlarmCount uint64
 
 	// Reads wait for the events of a failed handover until its disk returns with them, or the node
 	// is forgotten. Stale disks can undo both, so these fields stay set.
@@ -172,7 +178,14 @@ func (s *durableScenario) configure(p *process, c *simnode.Config) {
 	}
 }
 
-func (s *durableScenario) afterIteration(*process) {}
+func (s *durableScenario) afterIteration(p *process) {
+	for _, other := range s.hosts {
+		if peer, known := p.simNode.PeerView(other.name); known && peer.State == gossip.Reachable {
+			s.hosts[p.site.index].lastPeerSeenAt = s.world.now
+			return
+		}
+	}
+}
 
 func (s *durableScenario) onProcessExit(p *process) {
 	h := s.hosts[p.site.index]

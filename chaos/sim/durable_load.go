@@ -70,6 +70,7 @@ func (s *durableScenario) writeNext() {
 	if all := write.target.writes; len(all) > 0 && w.now-all[len(all)-1].writtenAt < int64(writePropagationTime) {
 		return
 	}
+	s.observeDiskAlarm(h)
 	l.writeCount++
 	write.target.writes = append(write.target.writes, write)
 
@@ -116,9 +117,11 @@ func (s *durableScenario) onWriteAcked(from *durableHost, x *durableWrite) {
 	}
 
 	w.counters.DurableWrites++
-	x.membershipWasStable = at-s.lastTopologyChangeAt > int64(w.params.maxFailureReportDelay+w.params.hidePeerAfter)
+	x.membershipWasStable = len(s.hosts) == 1 ||
+		at-s.lastTopologyChangeAt > int64(w.params.maxFailureReportDelay+w.params.hidePeerAfter)
 	from.uncommittedWrites = append(from.uncommittedWrites, writeReceipt{x, at})
 	x.reachedHosts = append(x.reachedHosts, from)
+	s.markCommittedIfAlone(from, x)
 
 	for _, h := range s.hosts {
 		p := h.process

@@ -199,7 +199,7 @@ func (e *executor) handleAndMeasure(entry *mailboxEntry) {
 
 // isGossiped reports whether the entry may cause a table change that every peer has to apply.
 func (e *mailboxEntry) isGossiped() bool {
-	return e.editsTables() && e.routeOp.Kind != route.OpRecordInHistory
+	return e.editsTables() && e.routeOp.Kind != route.OpRecordInHistory && e.routeOp.Kind != route.OpAwaitCommit
 }
 
 // measurePeerBacklog runs on the cluster loop after table changes, until the peers have

@@ -77,6 +77,10 @@ const (
 	// OpTestamentsPublished reports that the orphaned testaments up to the input whose Token is in
 	// Op.Session can survive a crash of this node.
 	OpTestamentsPublished
+
+	// OpAwaitCommit requests worker.InCommitted, with the serial in Op.Session, once the worker's
+	// earlier changes are on disk.
+	OpAwaitCommit
 )
 
 // Op is a proposed change of the tables.

@@ -97,6 +97,10 @@ const (
 	InOrphanedTestament
 	InNodeLeaving // reports whether Node is shutting down gracefully (On)
 	InEventsLost  // a peer has discarded events for this node: Loss
+	// InCommitsRequired reports whether the acknowledgements of durable changes wait for a commit
+	// (On).
+	InCommitsRequired
+	InCommitted // responds to each route.OpAwaitCommit up to the serial ID
 )
 
 // Input is the input of one Step. Now is the loop iteration's reading of a monotonic clock, in

@@ -72,6 +72,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --calm --with orphans", 200}}
 	case "lost-events":
 		return []runSeries{{"--swarm --calm --with lost-events", 200}}
+	case "lone-commits":
+		return []runSeries{{"--durable", 40}}
 	case "horizon":
 		return []runSeries{{"--swarm --calm --with horizon", 100}}
 	case "followers":

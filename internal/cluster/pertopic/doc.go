@@ -96,7 +96,8 @@
 // before the push was sent.
 //
 // Such histories favor availability, so there are exceptions. A node without a reachable peer
-// acknowledges alone. If a peer evicts a pushed event on arrival, PUBLISHED waits for the other
+// acknowledges alone, in a durable realm after a commit (internal/cluster/storage_acks.go).
+// If a peer evicts a pushed event on arrival, PUBLISHED waits for the other
 // replica or one further peer, but is sent if they evict it too (declined.go). The response to a
 // handover reports no evictions, so it confirms its whole range. If the publisher's own node evicts
 // the topic first, PUBLISHED waits until a peer has the mark of that eviction instead
@@ -205,7 +206,7 @@
 //   - If a node is lost after the other replica has evicted older events, reads of those have the
 //     notice evicted.
 //   - A power cut of all nodes loses the last 2 s of a durable topic that is not synced, without a
-//     notice.
+//     notice, except for the events that a node has acknowledged alone.
 //   - Reads do not wait for the disk of a node that has handed over and stopped. If the other
 //     copies are then lost, its events return when it starts again.
 //   - Reads lack the events of a node that is not on the roll, and their retries count as new

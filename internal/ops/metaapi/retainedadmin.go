@@ -151,7 +151,7 @@ func (a RetainedAdmin) Clear(realm, topic string, isPrefix bool) (cleared int, c
 	}
 
 	missing, err := a.RunOnClusterLoop(func(s *Service, done func(int, error)) {
-		s.awaitPeerAcks(func(missing int) { done(missing, nil) })
+		s.awaitClears(realm, func(missing int) { done(missing, nil) })
 	})
 	return cleared, missing == 0, err
 }

@@ -12,8 +12,9 @@
 // Writer discards them and writes a snapshot of memory instead.
 //
 // AfterCommit starts a commit without that delay, and reports its end. The changes that arrive
-// during one commit share the next. DeleteAfterCommit (turnover.go) keeps a record on disk until
-// its replacement is there.
+// during one commit share the next. AfterCommitOrFault also ends its wait when the disk falls
+// behind, which lets a node without a peer acknowledge after its commits and still outlive its
+// disk. DeleteAfterCommit (turnover.go) keeps a record on disk until its replacement is there.
 //
 // record.go defines the keys and values, backup.go which records a backup contains, and transfer.go
 // how records are encoded for the admin port.
@@ -23,8 +24,11 @@
 // Fault model: all nodes may stop, crash or lose power, and disks may be outdated or lost. Disks
 // honor fsync. The guarantee has these exceptions:
 //
-//   - While disk_behind is raised, a power cut can lose more than 2 s. At shutdown, a node waits up
-//     to 20 s for its last commit, and exits with status 1 if that fails.
+//   - While disk_behind is raised, a power cut can lose more than 2 s, and a node without a peer
+//     acknowledges without a commit. At shutdown, a node waits up to 20 s for its last commit, and
+//     exits with status 1 if that fails.
+//   - A history without per_topic is recorded only by its two replicas. A third node that is cut
+//     off from both acknowledges events that it does not store, until it has taken their place.
 //   - In an orderly stop of all nodes, the last ones take over all histories. Beyond their
 //     headroom, they delete the oldest events, except with disks.
 //   - History events have only one copy if they were published while the other nodes were
