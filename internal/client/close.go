@@ -153,7 +153,8 @@ func (c *Client) endSubscriptions() {
 	defer c.unlockAndRunDeferred()
 
 	subscriptions := c.subscriptions
-	c.subscriptions = nil // otherwise each removal would search the list
+	c.subscriptions = nil // otherwise each removal would shift the list
+	c.subscriptionsByTopic = nil
 	for _, sub := range subscriptions {
 		sub.hasEnded.Store(true)
 		sub.deliverNotice(Notice{Kind: Revoked, Name: sub.topic, Err: errDrained})

@@ -1,6 +1,7 @@
 package resume
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -40,7 +41,8 @@ type Subscriber[K comparable] struct {
 // subscriptionEntry is one kept subscription. Its state and inResumeCall fields refer to the
 // current session.
 type subscriptionEntry[K comparable] struct {
-	key K
+	key       K
+	listOrder uint64 // ascends in Subscriber.entries
 	// the ordinal of the session in which the router first granted the subscription, or 0 if none
 	// has
 	firstSessionNumber int
@@ -152,6 +154,9 @@ func (sub *Subscriber[K]) Add(key K) {
 	if sub.byKey == nil {
 		sub.byKey = map[K]*subscriptionEntry[K]{}
 	}
+	if n := len(sub.entries); n > 0 {
+		e.listOrder = sub.entries[n-1].listOrder + 1
+	}
 	sub.byKey[key] = e
 	sub.entries = append(sub.entries, e)
 
@@ -171,7 +176,10 @@ func (sub *Subscriber[K]) Remove(key K) {
 
 	e.isRemoved = true
 	delete(sub.byKey, key)
-	sub.entries = slices.DeleteFunc(sub.entries, func(o *subscriptionEntry[K]) bool { return o == e })
+	i, _ := slices.BinarySearchFunc(sub.entries, e.listOrder, func(o *subscriptionEntry[K], order uint64) int {
+		return cmp.Compare(o.listOrder, order)
+	})
+	sub.entries = slices.Delete(sub.entries, i, i+1)
 
 	if s := sub.currentSession; s != nil {
 		s.forgetEntry(e)
