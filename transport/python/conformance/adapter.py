@@ -23,6 +23,7 @@ FEATURES = [
     "not_recorded",
     "sync",
     "volatile",
+    "flush",
     "pipelining",
     "dynamic",
     "scram",
@@ -206,7 +207,8 @@ def mutate(command: Command) -> None:
 
 async def do_publish(command: Command, session: kleeblatt.Session) -> None:
     args = command.get("args") or []
-    published = session.publish(command.get("topic"), *args, kwargs=command.get("kwargs"), **options_of(command))
+    options = options_of(command, "timeout")
+    published = session.publish(command.get("topic"), *args, kwargs=command.get("kwargs"), **options)
     mutate(command)
     await published
 
@@ -363,8 +365,9 @@ async def execute(command: Command) -> None:
     target = [objects[command["on"]]] if command.get("on") in objects else []
     try:
         result = None
-        if op in ("close", "unsubscribe", "unregister", "drain", "leave"):
-            await getattr(target[0], op)()
+        if op in ("close", "flush", "unsubscribe", "unregister", "drain", "leave"):
+            limit = {"timeout": seconds(command["timeout"])} if "timeout" in command else {}
+            await getattr(target[0], op)(**limit)
         elif op in ("retry", "remove"):
             await getattr(target[0], op)(command["key"])
         else:

@@ -47,18 +47,69 @@ async def test_slow_progress_function_gets_all_results(url, uri):
     assert len(results) == ROWS
 
 
-async def test_request_behind_a_full_queue_ends_the_subscription(url, uri, monkeypatch):
+async def fill_queue(job, uri):
+    for number in range(ROWS):
+        await job.publish(uri, number, ROW)
+
+
+async def test_handler_that_takes_nothing_loses_its_subscription(url, uri, monkeypatch):
     monkeypatch.setattr("kleeblatt._backpressure.STUCK_SECONDS", 0.5)
     async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as job:
         events = await session.subscribe(uri)
         await job.publish(uri)
         await anext(events)
-        for _ in range(ROWS):
-            await job.publish(uri, ROW, acknowledge=True)
+        await fill_queue(job, uri)
 
-        await session.call("wamp.session.count")
         with pytest.raises(kleeblatt.WampError, match="too slow"):
             await events.wait_ended()
+
+
+async def test_call_behind_a_full_queue_fails_and_the_subscription_stays(url, uri, monkeypatch):
+    monkeypatch.setattr("kleeblatt._backpressure.STUCK_SECONDS", 2)
+    async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as job:
+        events = await session.subscribe(uri)
+        await job.publish(uri)
+        await anext(events)
+        await fill_queue(job, uri)
+
+        with pytest.raises(kleeblatt.Timeout, match="full queue"):
+            await session.call("wamp.session.count")
+
+        assert [(await anext(events)).args[0] for _ in range(ROWS)] == list(range(ROWS))
+
+
+@pytest.mark.parametrize("options", [{}, {"acknowledge": False}, {"once": False}])
+async def test_handler_publishes_behind_a_full_queue(url, uri, monkeypatch, options):
+    # The results exceed the limit before their acknowledgements can be read.
+    monkeypatch.setattr("kleeblatt._once.MAX_BUFFERED_BYTES", 3 * len(ROW))
+    monkeypatch.setattr("kleeblatt._once.BUSY_BYTES", len(ROW))
+    is_full = asyncio.Event()
+
+    async def relay(event):
+        await is_full.wait()
+        await session.publish(f"{uri}.out", *event.args, **options)
+
+    async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as job:
+        await session.subscribe(uri, relay)
+        await fill_queue(job, uri)
+        results = await job.subscribe(f"{uri}.out")
+        is_full.set()
+
+        assert [(await anext(results)).args[0] for _ in range(ROWS)] == list(range(ROWS))
+
+
+async def test_flush_reports_a_refusal_behind_a_full_queue(url, uri):
+    async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as job:
+        events = await session.subscribe(uri)
+        await job.publish(uri)
+        await anext(events)
+        await fill_queue(job, uri)
+
+        assert await session.publish("not a topic") is None
+        await events.unsubscribe()
+
+        with pytest.raises(kleeblatt.WampError, match="invalid_uri"):
+            await session.flush()
 
 
 async def test_handler_that_stays_far_behind_ends_the_subscription(url, uri, monkeypatch):

@@ -24,13 +24,19 @@ class Subscriber:
         tasks = Tasks()
         self.is_paused = False
         self.backpressure = tasks.backpressure
-        self.backpressure.set_paused = lambda is_paused: setattr(self, "is_paused", is_paused)
+        self.backpressure.reader = self
 
         self.listener = Listener(
             tasks, "rows", match="exact", keep=False, last=0, newest=0, get_retained=False, on_gap=None
         )
         self.listener.started = True
         self.receive(FULL_QUEUE)
+
+    def set_paused(self, is_paused):
+        self.is_paused = is_paused
+
+    def give_up_responses(self):
+        return False
 
     def receive(self, count):
         for _ in range(count):

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import random
 import tracemalloc
+from types import SimpleNamespace
 
 import pytest
 
@@ -86,14 +87,19 @@ async def test_concurrent_calls_share_frames(url, uri, monkeypatch):
 
 
 @pytest.mark.parametrize("options", [{"acknowledge": False}, {"acknowledge": False, "once": False}, {"volatile": True}])
-async def test_publication_is_written_before_its_call_returns(url, uri, monkeypatch, options):
+async def test_first_publications_of_a_loop_are_written_at_once(url, uri, monkeypatch, options):
+    monkeypatch.setattr("kleeblatt._websocket.time", SimpleNamespace(monotonic=lambda: 1.0))
     async with kleeblatt.connect(url) as session:
         await session.publish(uri)
         writes = count_calls(monkeypatch, session._client.requests.connection.socket._transport, "write")
 
-        for count in range(1, 20):
+        for count in range(1, 17):
             await session.publish(uri, count, **options)
             assert len(writes) == count
+
+        for count in range(500):
+            await session.publish(uri, count, **options)
+        assert len(writes) < 250
 
 
 @pytest.fixture

@@ -166,7 +166,8 @@ async def test_unacknowledged_event_that_cannot_be_retained_is_logged(url, uri, 
     async with kleeblatt.connect(url) as session:
         await session.publish(uri, "small", **options)
         await session.publish(uri, "x" * 30_000, **options)
-        await session.call("wamp.session.count")
+        with pytest.raises(kleeblatt.WampError, match="payload_size_exceeded"):
+            await session.flush()
 
     [line] = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
     assert f"{uri} failed: wamp.error.payload_size_exceeded" in line
@@ -589,9 +590,15 @@ async def test_requests_that_wait_for_a_connection_are_limited_in_bytes(unreacha
         first = asyncio.ensure_future(session.call(uri, data))
         await asyncio.sleep(0)
 
-        for request in session.call, functools.partial(session.publish, once=False):
-            with pytest.raises(kleeblatt.WampError, match="wait for a connection"):
-                await request(uri, data)
+        with pytest.raises(kleeblatt.WampError, match="wait for a connection"):
+            await session.call(uri, data)
+
+        publish = functools.partial(session.publish, uri, data, once=False)
+        queued = asyncio.ensure_future(publish())
+        await asyncio.sleep(0)
+        with pytest.raises(kleeblatt.WampError, match="await some of them first"):
+            await publish()
+        queued.cancel()
 
         first.cancel()
         await asyncio.wait([first])

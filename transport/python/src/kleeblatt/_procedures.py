@@ -93,6 +93,7 @@ class Procedures:
                 self._requests.check_user(user)
                 connection, registered = await self._requests.run(start)
                 await registered
+                self._requests.check_open()
                 if connection.current:
                     break
         except BaseException:

@@ -18,7 +18,7 @@ from ._parameters import ConnectOptions
 from ._session import BaseSession
 from ._tasks import wait_all
 from ._waiting import submit
-from .errors import SessionClosed
+from .errors import SessionClosed, WampError
 
 # The modules that the client imports at their first use.
 _LAZY_MODULES = (
@@ -60,6 +60,8 @@ class Worker:
         self._context = context
         self._opening: concurrent.futures.Future[BaseSession[Any]] | None = None
         self._stop = asyncio.Event()
+        self._close_timeout: float | None = None
+        self._failure: WampError | None = None
         self._thread = threading.Thread(target=context.copy().run, args=[self._serve], name="kleeblatt", daemon=True)
         self._thread.start()
         _workers.add(self)
@@ -68,7 +70,7 @@ class Worker:
         try:
             with relayed_logging(), asyncio.Runner(loop_factory=lambda: self.loop) as runner:
                 runner.run(self._stop.wait())
-                runner.run(self.session.close())
+                self._failure = runner.run(self.session._close(self._close_timeout))
         finally:
             _workers.discard(self)
 
@@ -83,11 +85,14 @@ class Worker:
         opening = self._opening
         return opening is not None and opening.done() and not opening.cancelled() and opening.exception() is None
 
-    def close(self) -> None:
+    def close(self, seconds: float | None = None) -> WampError | None:
+        """Returns the failure of a publication that the application has not received."""
+        self._close_timeout = seconds
         with contextlib.suppress(RuntimeError):  # the loop has closed
             self.loop.call_soon_threadsafe(self._stop.set)
         if threading.current_thread() is not self._thread:
             self._thread.join()
+        return self._failure
 
     def close_when_idle(self) -> None:
         """Closes the session when its subscriptions and registrations have ended, unless it has a testament."""
