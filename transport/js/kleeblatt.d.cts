@@ -208,8 +208,22 @@ export interface Session {
   ): Run<Item, Value>;
   /** Reads a run by its handle, for example after a page has reloaded. */
   attach<Item = any, Value = any>(handle: string, options?: AttachOptions): Run<Item, Value>;
-  /** Leaves the realm and releases all timers and sockets. */
-  close(): Promise<void>;
+  /**
+   * Waits until the cluster has accepted all earlier publications. Rejects with the first failure since the last flush
+   * that `publish` could not report, because it had `acknowledge: false` or its wait had ended.
+   */
+  flush(options?: {timeout?: number; signal?: AbortSignal}): Promise<void>;
+  /**
+   * Prepares a service for `close`: drains all registrations, ends the subscriptions, waits for their handlers and
+   * loops, and flushes. It also resolves after `timeout` milliseconds. A handler or loop must not await it.
+   */
+  drain(options?: {timeout?: number}): Promise<void>;
+  /**
+   * Stops delivering events, finishes the publications, leaves the realm, and releases all timers and sockets. It gives
+   * up after `timeout` milliseconds, or 15 s without an acknowledgement. It then rejects if a publication with
+   * `acknowledge: false` remains, as it does if one has been refused since the last flush. You may ignore the promise.
+   */
+  close(options?: {timeout?: number}): Promise<void>;
 }
 
 /**
@@ -339,7 +353,8 @@ export interface PublishOptions {
   kwargs?: Record<string, unknown>;
   /**
    * Wait until the router has accepted the event. Default: true. With false, the promise resolves when the event is sent,
-   * and a refusal is only logged. It then waits only while thousands of events are unacknowledged, which suits fast loops.
+   * and `flush` or `close` reports a refusal. It then waits only while thousands of events are unacknowledged, which suits
+   * fast loops.
    */
   acknowledge?: boolean;
   /** Retry across reconnects until a node acknowledges the event. The cluster drops the duplicates. Default: true. */
@@ -349,6 +364,10 @@ export interface PublishOptions {
    * dropped while the client is offline or changing nodes. Cannot be combined with `acknowledge` or `once`.
    */
   volatile?: boolean;
+  /** Milliseconds until the wait fails with wamp.error.timeout, including time spent reconnecting. The event is still sent. */
+  timeout?: number;
+  /** Ends the wait, which then rejects with the signal's reason. The event is still sent, unless the signal had aborted before. */
+  signal?: AbortSignal;
   /** Do not deliver the event to this session. Default: true. */
   excludeMe?: boolean;
   /** Reveal this session's id, authid and role to the subscribers. */

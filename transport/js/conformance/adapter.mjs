@@ -172,6 +172,7 @@ function toTiming(timers) {
     readDuration: timers.read,
     drainQuiet: timers.quiet,
     recordTimeout: timers.record,
+    closePatience: timers.close,
     hole: timers.hole,
     patience: timers.patience,
     suspectRefresh: timers.suspect_refresh,
@@ -225,7 +226,8 @@ const operations = {
   },
 
   async publish(command, session) {
-    const published = session.publish(command.topic, command.args, {kwargs: command.kwargs, ...camelCase(command.options)});
+    const {id, topic, args, kwargs, options} = command;
+    const published = session.publish(topic, args, {kwargs, signal: cancelSignal(id), ...camelCase(options)});
     mutateIfRequested(command);
     await published;
   },
@@ -298,10 +300,11 @@ const operations = {
   attach: ({id, handle, from}, session) => keepRun(id, session.attach(handle, {from})),
   next: (_, run) => run.items.next(),
   cancel: (_, request) => request.cancel?.(),
-  close: (_, object) => object.close(),
+  flush: ({timeout}, session) => session.flush({timeout}),
+  close: ({timeout}, object) => object.close({timeout}),
   unsubscribe: (_, subscription) => subscription.unsubscribe(),
   unregister: (_, registration) => registration.unregister(),
-  drain: (_, registration) => registration.drain(),
+  drain: ({timeout}, object) => object.drain({timeout}),
   update: ({state}, room) => room.update(state),
   leave: (_, room) => room.leave(),
   send: async ({value}, box) => ({key: await box.send(value)}),
@@ -322,6 +325,6 @@ async function execute(command) {
   }
 }
 
-print({features: ["streams", "outbox", "not_recorded", "sync", "volatile", "pipelining", "dynamic", "scram", "wampcra", "cryptosign"]});
+print({features: ["streams", "outbox", "not_recorded", "sync", "volatile", "flush", "pipelining", "dynamic", "scram", "wampcra", "cryptosign"]});
 for await (const line of createInterface({input: process.stdin})) execute(JSON.parse(line, fromTagged));
 process.exit();

@@ -12,6 +12,11 @@ interface HostAddress {
   family: number;
 }
 
+/** Returns the dispatcher that has the application's settings for proxies and TLS. */
+export function globalDispatcher(): Dispatcher | undefined {
+  return (globalThis as any)[Symbol.for("undici.globalDispatcher.1")];
+}
+
 /**
  * Node.js stays with the first address that accepts a TCP connection, which a frozen node still
  * does. This returns a dispatcher for each further address of the URL's host. Other runtimes do not
@@ -21,8 +26,7 @@ interface HostAddress {
  * its first one is avoided.
  */
 export async function otherAddresses(url: string, avoided?: string): Promise<Dispatcher[]> {
-  // The global dispatcher has the application's settings for proxies and TLS.
-  const agent: Dispatcher | undefined = (globalThis as any)[Symbol.for("undici.globalDispatcher.1")];
+  const agent = globalDispatcher();
   if (!agent) return [];
 
   const {host, hostname} = new URL(url);

@@ -26,6 +26,8 @@ export interface Host {
   start?: () => void;
   /** For the outbox module, which must not have its own copy of WampError. */
   library: {WampError: typeof WampError; msgpack: Codec};
+  /** Closes the session without waiting for its publications, and so without another login. It never rejects. */
+  leave(): Promise<void>;
   /** Notifies the application that the router has ended a subscription, membership, registration or testament. */
   reportRefusal(error: WampError, subject: {topic?: string; procedure?: string}): void;
   /** Returns the publication id of a PUBLISHED, and notifies the application if a history has skipped the event. */

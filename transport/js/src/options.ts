@@ -193,7 +193,14 @@ export const registerOptions = new OptionSchema("register(procedure, handler", {
   shareHandles: boolean,
 });
 
-export const drainOptions = new OptionSchema("drain(", {timeout}, false);
+const drainOptions = new OptionSchema("drain(", {timeout}, false);
+
+/** Returns the timeout of drain or close. Anything else is ignored, because the function may be an event listener. */
+export function parseTimeout(argument?: Dict): number | undefined {
+  return drainOptions.parse({timeout: argument?.timeout}).timeout;
+}
+
+export const flushOptions = new OptionSchema("flush(", {timeout, signal}, false);
 
 export const streamOptions = new OptionSchema("stream(procedure, args", {
   kwargs: anything,
@@ -209,6 +216,8 @@ export const publishOptions = new OptionSchema("publish(topic, args", {
   acknowledge: boolean,
   once: flag,
   volatile: flag,
+  timeout,
+  signal,
   excludeMe: boolean,
   discloseMe: boolean,
   retain: boolean,

@@ -20,6 +20,8 @@ export interface RunOptions {
   bytes?: number;
   /** The request does not count towards the queue's limit, because its sender has one. */
   hasOwnLimit?: boolean;
+  /** The request is still sent while the session closes, until its login ends. */
+  isPublication?: boolean;
 }
 
 /** Holds requests until the current connection is ready for them, and then sends them in their original order. */
@@ -27,7 +29,7 @@ export class RequestQueue {
   connection?: Connection;
   reconnectedAt = -Infinity;
   login: Login = {};
-  /** Set when the session is closed. */
+  /** Set when the session begins to close. */
   error?: WampError;
   /** Each function sends its request if it can, and returns whether it has left the queue. */
   #waiting = new Set<() => boolean>();
@@ -38,7 +40,7 @@ export class RequestQueue {
   /** Runs an action as soon as a connection is ready for it: synchronously, if one is ready now. */
   run<T>(
     action: (connection: Connection) => T | Promise<T>,
-    {isReady, signal, bytes = 0, hasOwnLimit, login = this.login}: RunOptions = {},
+    {isReady, signal, bytes = 0, hasOwnLimit, isPublication, login = this.login}: RunOptions = {},
   ): Promise<T> {
     return new Promise((resolve, reject) => {
       const abort = () => {
@@ -51,6 +53,7 @@ export class RequestQueue {
         try {
           if (signal?.aborted) throw signal.reason;
           if (login.error) throw login.error;
+          if (this.error && !isPublication) throw this.error;
           if (!connection?.current || (isReady && !isReady(connection))) return false;
           resolve(action(connection));
         } catch (e) {
@@ -111,9 +114,15 @@ export class RequestQueue {
     this.flush();
   }
 
+  /** Fails the waiting requests and all later ones, except publications. */
   close(error: WampError): void {
     this.error = error;
-    this.login.error = error;
     this.flush();
+  }
+
+  /** Fails the publications too. */
+  shutDown(error: WampError): void {
+    this.login.error = error;
+    this.close(error);
   }
 }

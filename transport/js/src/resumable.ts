@@ -8,7 +8,7 @@ import {WampError} from "./errors.ts";
 import {drainGenerator} from "./generator.ts";
 import type {Host} from "./host.ts";
 import type {IncomingCall, ProcedureHandler} from "./invocation.ts";
-import {drainOptions} from "./options.ts";
+import {parseTimeout} from "./options.ts";
 import {defaultConcurrency, type Procedure, type Procedures} from "./procedures.ts";
 import {canceled, type Dict, invalidArgument, maxBufferedBytes, privateProcedure, unavailable} from "./protocol.ts";
 import {RunPool} from "./runpool.ts";
@@ -67,8 +67,7 @@ export async function registerResumable(
     await unregister();
   };
   const drain = async (argument?: Dict) => {
-    // Anything else is ignored, because the function may be an event listener.
-    const {timeout} = drainOptions.parse({timeout: argument?.timeout});
+    const timeout = parseTimeout(argument);
     await withDeadline({name: uri, timeout}, finishRuns).catch(() => void unregister());
   };
 

@@ -27,6 +27,8 @@ export class Timing {
   minKeepFor = 100_000;
   /** The first timeout of an outbox record. */
   recordTimeout = 30_000;
+  /** How long close waits for the next acknowledgement. It suffices to leave a silent node for another. */
+  closePatience = 15_000;
   /** The timers of the sync module, which has their defaults. */
   declare patience?: number;
   declare hole?: number;

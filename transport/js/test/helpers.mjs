@@ -97,6 +97,11 @@ export class Proxy {
     }
   }
 
+  /** Stops reading on the current connections. */
+  freeze() {
+    for (const socket of this.#sockets) socket.unpipe().pause();
+  }
+
   /** Breaks the current connections. */
   cut() {
     for (const socket of this.#sockets) socket.destroy();

@@ -109,7 +109,7 @@ export class Client implements SessionOwner {
 
   #close(): void {
     this.#abandoned = this.existingSession;
-    this.existingSession?.close();
+    this.existingSession?.[hostKey].leave();
   }
 
   /** Returns the options of connect. Each function in them calls that of the latest render. */

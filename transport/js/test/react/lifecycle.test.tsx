@@ -123,6 +123,23 @@ describe("useSession", () => {
     expect(callers).toEqual(["ann"]);
   });
 
+  test("sends the publications of a cleanup, and does not fail for a refused one", async () => {
+    const logged = vi.spyOn(console, "error").mockReturnValue();
+    const topic = uniqueUri();
+    const received: unknown[] = [];
+    await backend.subscribe(topic, ({args}) => received.push(args[0]));
+    const page = mount(() => useSession(), {auth: {authid: "backend", ticket: "secret"}});
+    await eventually(() => page.status().state).toBe("connected");
+    const session = page.session();
+
+    page.unmount();
+    for (const uri of ["not a topic", topic]) session.publish(uri, ["left"], {acknowledge: false});
+
+    await eventually(() => received).toEqual(["left"]);
+    await eventually(() => logged.mock.calls.length).toBe(1);
+    logged.mockRestore();
+  });
+
   test("sends a request from the cleanup of an effect", async () => {
     const {procedure, callers} = await registerWhoami();
     const page = mount(() => {
