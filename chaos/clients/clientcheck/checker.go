@@ -63,6 +63,10 @@ type client struct {
 	receivedValues []delivery
 	// hasUnnoticedLoss is set from an interruption until the client reports it.
 	hasUnnoticedLoss bool
+
+	handlersByTopic map[string][]*handler
+	publications    []*publication
+	closing         *command // nil until the application closes the client
 }
 
 // Notices lists the reasons of the gap notices that a run's node faults can cause.
@@ -81,8 +85,10 @@ type Checker struct {
 	commands     []*command
 	byName       map[string]*command
 	publications []*publication
-	byNumber     map[int]*publication
-	invocations  map[int]int // how often the callee has got each stream or record
+	byNumber     map[int]*publication // except those of relays
+	byTopic      map[string][]*publication
+	relays       map[string]*relay // by the topic to which they publish
+	invocations  map[int]int       // how often the callee has got each stream or record
 
 	firstNodeFault moment
 	outages        []period
@@ -108,6 +114,8 @@ func New(notices Notices) *Checker {
 		notices:     notices,
 		byName:      map[string]*command{},
 		byNumber:    map[int]*publication{},
+		byTopic:     map[string][]*publication{},
+		relays:      map[string]*relay{},
 		invocations: map[int]int{},
 	}
 }
@@ -137,17 +145,37 @@ func (c *Checker) Command(name string, fields Fields) {
 	}
 	switch cmd.op {
 	case "connect":
-		cmd.client = &client{connect: cmd}
+		cmd.client = &client{connect: cmd, handlersByTopic: map[string][]*handler{}}
 	case "publish":
-		p := &publication{command: cmd, number: argument(fields, 0)}
-		c.publications = append(c.publications, p)
+		p := c.addPublication(cmd)
 		c.byNumber[p.number] = p
 	case "subscribe":
-		cmd.handler = &handler{command: cmd, firstDelivery: map[*publication]delivery{}}
+		c.addHandler(cmd)
 	case "unsubscribe", "leave", "close", "cancel":
 		if cmd.target.endedAt == 0 {
 			cmd.target.endedAt = c.now
 		}
+		if cmd.target.op == "connect" {
+			cmd.client.closing = cmd
+		}
+	}
+}
+
+func (c *Checker) addPublication(cmd *command) *publication {
+	p := &publication{command: cmd, number: argument(cmd.fields, 0)}
+	c.publications = append(c.publications, p)
+	c.byTopic[p.topic()] = append(c.byTopic[p.topic()], p)
+	p.client.publications = append(p.client.publications, p)
+	return p
+}
+
+func (c *Checker) addHandler(cmd *command) {
+	cmd.handler = &handler{command: cmd, firstDelivery: map[*publication]delivery{}}
+	handlers := cmd.client.handlersByTopic
+	handlers[cmd.topic()] = append(handlers[cmd.topic()], cmd.handler)
+
+	if topic := cmd.handler.relayTopic(); topic != "" && c.relays[topic] == nil {
+		c.relays[topic] = &relay{client: cmd.client, byNumber: map[int]*publication{}}
 	}
 }
 
@@ -164,6 +192,9 @@ func (c *Checker) Reply(name string, reply Fields) {
 	}
 	if cmd.succeeded && cmd.op == "next" {
 		c.checkItem(cmd.target, dict(reply["ok"]))
+	}
+	if cmd.succeeded && (cmd.op == "flush" || (cmd.client != nil && cmd == cmd.client.closing)) {
+		c.checkAcknowledged(cmd)
 	}
 }
 
@@ -194,6 +225,8 @@ func (c *Checker) Event(name, event string, fields Fields) {
 	switch event {
 	case "event":
 		c.recordDelivery(cmd.handler, fields)
+	case "relayed":
+		c.recordRelayed(cmd.handler, fields)
 	case "gap":
 		c.recordNotice(cmd.handler, fields)
 	case "lost":
@@ -220,8 +253,8 @@ func (c *Checker) Event(name, event string, fields Fields) {
 
 // Sent records that a publication has reached the connection with this number, which counts its
 // client's connections from 1.
-func (c *Checker) Sent(number, connection int) {
-	p := c.byNumber[number]
+func (c *Checker) Sent(topic string, number, connection int) {
+	p := c.publicationOf(topic, number)
 	if p.firstConnection == 0 {
 		p.firstConnection = connection
 	}
@@ -256,23 +289,19 @@ func (c *Checker) Interrupted(name string) {
 // that time. followsRemoval is true if a subscription to one of its topics has ended so recently
 // that the other nodes may still route to it.
 func (c *Checker) SubscriptionBegan(name, topic string, options Fields, followsRemoval bool) {
-	cl := c.byName[name].client
 	c.tick()
-	for _, cmd := range c.commands {
-		if cmd.handler != nil && cmd.client == cl && cmd.topic() == topic &&
-			matchPolicy(dict(cmd.fields["options"])) == matchPolicy(options) {
-			cmd.handler.subscriptionStarts = append(cmd.handler.subscriptionStarts, c.now)
-			cmd.handler.followsRemoval = cmd.handler.followsRemoval || followsRemoval
+	for _, h := range c.byName[name].client.handlersByTopic[topic] {
+		if matchPolicy(dict(h.fields["options"])) == matchPolicy(options) {
+			h.subscriptionStarts = append(h.subscriptionStarts, c.now)
+			h.followsRemoval = h.followsRemoval || followsRemoval
 		}
 	}
 }
 
 // RespondedEarly records a SUBSCRIBED with x_early.
 func (c *Checker) RespondedEarly(name, topic string) {
-	for _, cmd := range c.commands {
-		if cmd.handler != nil && cmd.client == c.byName[name].client && cmd.topic() == topic {
-			cmd.handler.isEarly = true
-		}
+	for _, h := range c.byName[name].client.handlersByTopic[topic] {
+		h.isEarly = true
 	}
 }
 
@@ -282,6 +311,15 @@ func (c *Checker) ResumeSent(name string) {
 		if h := cmd.handler; h != nil && cmd.client == c.byName[name].client && h.isEarly && cmd.repliedAt == 0 {
 			h.wasResumedEarly = true
 		}
+	}
+}
+
+// SubscriptionsMeasured records the bytes that a client has received for its first few
+// subscriptions, and for as many of its last ones.
+func (c *Checker) SubscriptionsMeasured(name string, first, last int) {
+	// The margin covers a periodic position among them.
+	if last > 2*first {
+		c.violate("%s receives %d bytes for its last subscriptions, and %d for its first", name, last, first)
 	}
 }
 
@@ -345,6 +383,7 @@ func (c *Checker) Outstanding() []string {
 		switch {
 		case cmd.op == "subscribe":
 			found = append(found, c.missingEvents(cmd.handler)...)
+			found = append(found, cmd.handler.unfinishedRelays()...)
 		case cmd.op == "join" && cmd.isOpen():
 			found = append(found, c.outdatedMembers(cmd)...)
 		case cmd.op == "sync" && cmd.isOpen() && !c.isSynced(cmd):
@@ -380,10 +419,13 @@ func integer(v any) int {
 	return -1
 }
 
-// argument returns a number from the field "args", or -1.
-func argument(fields Fields, i int) int {
-	if args := list(fields["args"]); i < len(args) {
-		return integer(args[i])
+// element returns an element of a list, or nil.
+func element(v any, i int) any {
+	if l := list(v); i < len(l) {
+		return l[i]
 	}
-	return -1
+	return nil
 }
+
+// argument returns a number from the field "args", or -1.
+func argument(fields Fields, i int) int { return integer(element(fields["args"], i)) }

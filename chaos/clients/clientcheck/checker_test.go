@@ -1,6 +1,7 @@
 package clientcheck
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
 	"slices"
@@ -84,12 +85,15 @@ func playLine(t *testing.T, c *Checker, line string) {
 				"options": fields,
 			})
 			for connection := range strings.SplitSeq(words[2][1:], "#") {
-				c.Sent(number(n), number(connection))
+				c.Sent(words[1], number(n), number(connection))
 			}
 		}
+	case "acknowledge":
+		c.Acknowledged(words[1], number(words[2]))
 	case "get":
+		topic := text(fields["topic"])
 		for _, n := range words[2:] {
-			fields["topic"] = c.byNumber[number(n)].topic()
+			fields["topic"] = cmp.Or(topic, c.byNumber[number(n)].topic())
 			fields["args"] = []any{float64(number(n))}
 			c.Event(words[1], "event", fields)
 		}

@@ -14,6 +14,8 @@
 //     count.
 //   - The value of an outbox record is a unique number.
 //   - A connect command has the field "user".
+//   - A subscribe command with the field "twin" belongs to a client whose line has no faults.
+//   - One client relays to a topic, and nothing else is published to that topic.
 //
 // # Rules
 //
@@ -37,6 +39,19 @@
 //     x_barrier. It restarts after an outage, or when the client has noticed a lost connection.
 //   - An event that was in transit at SUBSCRIBED does not start it. If another subscriber has just
 //     left, it starts only when the first event has arrived.
+//
+// A kept handler also gets each event that a twin without keep gets, whatever its notices.
+// Exceptions:
+//
+//   - The notice is out_of_order or no_start, or evicted after a lost connection.
+//   - The event was not acknowledged, and a node has had an outage.
+//   - The handler has get_retained, and has got a newer value.
+//
+// When flush or close succeeds, the earlier publications that were reported as sent have been
+// acknowledged, so they must arrive too. No handler gets an event after close. Each publication or
+// call of a handler ends, and only a call may fail.
+//
+// The bytes for a further subscription do not grow with a client's subscriptions.
 //
 // Every command succeeds. Exceptions: it is canceled, its client closes, a publication without once
 // is lost, a stream finds no callee, or a second join is refused (clause 9.6).

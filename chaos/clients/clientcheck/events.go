@@ -12,6 +12,20 @@ type publication struct {
 	number int
 	// The publisher's connections that have carried the first and the last attempt.
 	firstConnection, lastConnection int
+
+	isAcknowledged bool // a PUBLISHED has reached the publisher's connection
+	reachedTwin    bool
+}
+
+// isAwaited reports whether the reply to a publication waits for its acknowledgement.
+func (p *publication) isAwaited() bool { return p.option("acknowledge") != false }
+
+// inFlight returns the period in which the publication may have been on its way to a node.
+func (p *publication) inFlight() period {
+	if p.repliedAt == 0 || !p.isAwaited() {
+		return period{p.issuedAt, never}
+	}
+	return period{p.issuedAt, p.repliedAt}
 }
 
 // A handler is the object of a subscribe command.
@@ -21,6 +35,9 @@ type handler struct {
 	firstDelivery map[*publication]delivery
 	// excusedUntil is the latest moment whose publications a gap notice covers.
 	excusedUntil moment
+	// twinExcusedUntil is like excusedUntil, for the publications that a twin has got.
+	twinExcusedUntil moment
+	relayedCount     int
 	// subscriptionStarts are the moments at which the router granted the subscription, except in
 	// planned moves.
 	subscriptionStarts []moment
@@ -52,12 +69,25 @@ func (h *handler) matches(topic string) bool {
 	return topic == h.topic()
 }
 
+// receives reports whether a publication is for this handler.
+func (h *handler) receives(p *publication) bool {
+	return h.matches(p.topic()) && (p.client != h.client || p.option("exclude_me") == false)
+}
+
 func (c *Checker) recordDelivery(h *handler, event Fields) {
-	p := c.byNumber[argument(event, 0)]
-	if p == nil || p.topic() != event["topic"] || !h.matches(p.topic()) {
+	if closing := h.client.closing; closing != nil && closing.repliedAt != 0 {
+		c.violate("%s gets an event after its client has closed", h.name)
+	}
+
+	p := c.publicationOf(text(event["topic"]), argument(event, 0))
+	if p == nil || p.topic() != event["topic"] || !h.receives(p) {
 		c.violate("%s gets an event that was not published to it: %v", h.name, event)
 		return
 	}
+	if dict(element(event["args"], 1))["$bytes"] != dict(element(p.fields["args"], 1))["$bytes"] {
+		c.violate("%s gets the event %d with other bytes than were published", h.name, p.number)
+	}
+
 	d := delivery{
 		handler:     h,
 		publication: p,
@@ -75,6 +105,10 @@ func (c *Checker) recordDelivery(h *handler, event Fields) {
 	h.deliveries = append(h.deliveries, d)
 	if !h.has(p) {
 		h.firstDelivery[p] = d
+	}
+	p.reachedTwin = p.reachedTwin || h.isTwin()
+	if topic := h.relayTopic(); topic != "" {
+		c.publicationOf(topic, p.number)
 	}
 	if h.isKept() && !d.isPast {
 		h.client.keptDeliveries = append(h.client.keptDeliveries, d)
@@ -189,7 +223,7 @@ func (c *Checker) keepsWithoutPause(from, to *handler) bool {
 
 // mustPrecede reports whether a handler that gets both publications must get a first.
 func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
-	if a.client != b.client || a.number >= b.number {
+	if a.client != b.client || a.issuedAt >= b.issuedAt {
 		return false
 	}
 
@@ -200,7 +234,13 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 
 // reorderings returns a line for each event that follows a later one of its publisher.
 func (c *Checker) reorderings(deliveries []delivery) (found []string) {
+	latest := map[*client]moment{} // of each publisher's events so far
 	for i, d := range deliveries {
+		if p := d.publication; p.issuedAt >= latest[p.client] {
+			latest[p.client] = p.issuedAt
+			continue
+		}
+
 		for _, earlier := range slices.Backward(deliveries[:i]) {
 			if c.isOutsideOrder(earlier, d) || fillsIncompletePast(earlier, d) {
 				continue
@@ -237,21 +277,40 @@ func fillsIncompletePast(past, live delivery) bool {
 }
 
 func (c *Checker) missingEvents(h *handler) (found []string) {
-	var missing []int
+	if h.isTwin() {
+		return nil
+	}
+
+	candidates := c.publications
+	if h.option("match") == nil {
+		candidates = c.byTopic[h.topic()]
+	}
+
+	var missing, missingBesideTwin []int
 	var latest *publication
-	for _, p := range c.publications {
-		if !h.matches(p.topic()) {
+	for _, p := range candidates {
+		if !h.receives(p) {
 			continue
 		}
+
 		latest = p
-		if !h.has(p) && c.isRequired(h, p) {
+		switch {
+		case h.has(p) || !c.isRequired(h, p):
+		case c.isOwedLikeTwin(h, p):
+			missingBesideTwin = append(missingBesideTwin, p.number)
+		default:
 			missing = append(missing, p.number)
 		}
 	}
+
 	if len(missing) > 0 {
-		found = append(found, fmt.Sprintf("%s lacks the events %v", h.name, missing))
+		found = append(found, fmt.Sprintf("%s lacks the events %s", h.name, abridged(missing)))
 	}
-	if h.isOpen() && latest != nil && latest.succeeded && !h.has(latest) && latest.issuedAt > h.excusedUntil {
+	if len(missingBesideTwin) > 0 {
+		found = append(found, fmt.Sprintf("%s lacks the events %s, which a twin without keep has got",
+			h.name, abridged(missingBesideTwin)))
+	}
+	if h.isOpen() && latest != nil && latest.isAccepted() && !h.has(latest) && latest.issuedAt > h.excusedUntil {
 		isRetained := latest.option("retain") == true && h.option("get_retained") == true
 		if isRetained || (c.faultsEndedAt != 0 && latest.issuedAt > c.faultsEndedAt) {
 			found = append(found, fmt.Sprintf("%s lacks the latest event, %d", h.name, latest.number))
@@ -260,12 +319,21 @@ func (c *Checker) missingEvents(h *handler) (found []string) {
 	return found
 }
 
+func abridged(numbers []int) string {
+	const maxShown = 20
+	if len(numbers) <= maxShown {
+		return fmt.Sprint(numbers)
+	}
+	return fmt.Sprintf("%v and %d more", numbers[:maxShown], len(numbers)-maxShown)
+}
+
 // isRequired reports whether a publication to a handler's topic has to arrive. That needs evidence
 // that the handler had started before it, and had not ended when it was due.
 func (c *Checker) isRequired(h *handler, p *publication) bool {
-	if !p.succeeded || p.issuedAt <= h.excusedUntil {
+	if (!p.isAccepted() || p.issuedAt <= h.excusedUntil) && !c.isOwedLikeTwin(h, p) {
 		return false
 	}
+
 	var active period
 	isConfirmed := func(at moment) bool { return h.succeeded && h.repliedAt < at }
 	// An ordinary subscription reaches the other nodes after its confirmation, unless it has a
@@ -278,6 +346,10 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 	if h.isOpen() {
 		active.to = c.now
 	}
+	if h.isKept() && active.from != 0 && active.to != 0 {
+		return true
+	}
+
 	// An event that was in transit when the subscription was restored is no evidence, because it
 	// was sent for another subscriber.
 	provesRoute := func(d delivery) bool {
@@ -306,7 +378,7 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 // arrive.
 func (c *Checker) Deliveries() (all, required int) {
 	for _, cmd := range c.commands {
-		if cmd.handler == nil {
+		if cmd.handler == nil || cmd.handler.isTwin() {
 			continue
 		}
 		for p := range cmd.handler.firstDelivery {

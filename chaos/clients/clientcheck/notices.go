@@ -20,6 +20,9 @@ func (c *Checker) recordNotice(h *handler, gap Fields) {
 	if gap["complete"] != true {
 		h.excusedUntil = c.now
 	}
+	if c.differsFromTwin(h, reason) {
+		h.twinExcusedUntil = c.now
+	}
 }
 
 // explainsNotice reports whether the manual allows a notice after the faults so far.
@@ -31,10 +34,9 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 	switch reason {
 	case "no_start":
 		// A client's handlers of one topic share a subscription, and thus its notices.
-		return slices.ContainsFunc(c.commands, func(other *command) bool {
-			sharesStart := other.handler != nil && other.client == h.client && other.topic() == h.topic() &&
-				h.issuedAt < cmp.Or(other.repliedAt, never)
-			return sharesStart && (other.handler.wasResumedEarly || c.lacksEarlyEventOfMovedPublisher(other.handler))
+		return slices.ContainsFunc(h.client.handlersByTopic[h.topic()], func(other *handler) bool {
+			sharesStart := h.issuedAt < cmp.Or(other.repliedAt, never)
+			return sharesStart && (other.wasResumedEarly || c.lacksEarlyEventOfMovedPublisher(other))
 		})
 	case "unreachable":
 		precedesPast := followsFault && h.option("last") != nil && len(h.deliveries) == 0 && len(c.outages) > 0
@@ -60,8 +62,7 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 func (c *Checker) lacksEarlyEventOfMovedPublisher(h *handler) bool {
 	start := period{h.issuedAt, cmp.Or(h.repliedAt, never)}
 	return h.isEarly && slices.ContainsFunc(c.publications, func(p *publication) bool {
-		inFlight := period{p.issuedAt, cmp.Or(p.repliedAt, never)}
-		return p.isOnce() && p.lastConnection > 1 && h.matches(p.topic()) && !h.has(p) && start.overlaps(inFlight)
+		return p.isOnce() && p.lastConnection > 1 && h.matches(p.topic()) && !h.has(p) && start.overlaps(p.inFlight())
 	})
 }
 
@@ -80,9 +81,8 @@ func (c *Checker) sharesIncompletePast(h *handler) bool {
 // during an outage. A subscriber then waits for p only for a limited time. See "Wait for a
 // publisher's previous node" in docs/reference/limits.md.
 func (c *Checker) wasOvertakenInOutage(p *publication) bool {
-	return p.firstConnection != 0 && slices.ContainsFunc(c.publications, func(later *publication) bool {
-		inFlight := period{later.issuedAt, cmp.Or(later.repliedAt, never)}
-		return later.client == p.client && later.number > p.number && later.lastConnection > p.lastConnection &&
-			slices.ContainsFunc(c.outages, inFlight.overlaps)
+	return p.firstConnection != 0 && slices.ContainsFunc(p.client.publications, func(later *publication) bool {
+		return later.issuedAt > p.issuedAt && later.lastConnection > p.lastConnection &&
+			slices.ContainsFunc(c.outages, later.inFlight().overlaps)
 	})
 }

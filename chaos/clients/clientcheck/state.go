@@ -43,10 +43,8 @@ func (c *Checker) outdatedMembers(room *command) []string {
 // Database returns the state that a sync of this topic has to reach. Its version is its length.
 func (c *Checker) Database(topic string) []any {
 	state := []any{}
-	for _, p := range c.publications {
-		if p.topic() == topic {
-			state = append(state, float64(p.number))
-		}
+	for _, p := range c.byTopic[topic] {
+		state = append(state, float64(p.number))
 	}
 	return state
 }

@@ -21,7 +21,11 @@
 //
 // The pages subscribe, cancel and unsubscribe all the time. The seed selects the features: kept and
 // ordinary handlers, patterns, last, retained events, once, presence, sync, streams, the outbox,
-// short tokens, an authorizer and page reloads.
+// short tokens, an authorizer, page reloads, a twin without keep, handlers that publish or call,
+// and an importer that sends without waiting and closes at once.
+//
+// The first run of a stage with the default limits also has a feed (random_feed.go), whose sizes,
+// rates and numbers of subscriptions range over orders of magnitude.
 //
 // A fault is a cut or a planned move, followed by up to three traps. A trap waits for a message,
 // such as the result of resume. It then cuts the connection before or after that message, or delays

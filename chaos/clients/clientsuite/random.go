@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -81,8 +82,10 @@ type randomBatch struct {
 	RandomConfig
 	stage     *stage
 	processes []*adapterProcess // one for each of Adapters
-	runs      []*randomRun
-	lag       lagMeter
+	// feedProcesses are a second set, because a feed would delay the clients of the other runs.
+	feedProcesses []*adapterProcess
+	runs          []*randomRun
+	lag           lagMeter
 }
 
 func playBatch(
@@ -106,7 +109,12 @@ func playBatch(
 	defer abort(nil)
 	starting, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
-	for _, a := range cfg.Adapters {
+
+	adapters := cfg.Adapters
+	if b.hasFeed(seeds[0]) {
+		adapters = slices.Concat(adapters, adapters)
+	}
+	for _, a := range adapters {
 		p, err := startProcess(starting, a, log)
 		if err != nil {
 			return nil, fmt.Errorf("%w; see %s", err, log.Name())
@@ -115,6 +123,9 @@ func playBatch(
 		defer context.AfterFunc(p.aliveCtx, func() { abort(context.Cause(p.aliveCtx)) })()
 		b.processes = append(b.processes, p)
 	}
+	b.feedProcesses = b.processes[len(cfg.Adapters):]
+	b.processes = b.processes[:len(cfg.Adapters)]
+
 	for _, seed := range seeds {
 		b.runs = append(b.runs, newRandomRun(b, seed))
 	}
@@ -123,6 +134,12 @@ func playBatch(
 		return nil, fmt.Errorf("seeds from %d: %w; the logs are in %s", seeds[0], err, b.stage.dir)
 	}
 	return results, b.saveTranscripts(results)
+}
+
+// hasFeed reports whether a run has a feed, which costs as much as several runs, and needs the
+// default limits.
+func (b *randomBatch) hasFeed(seed uint64) bool {
+	return seed%runsPerBatch == 0 && b.stage.bufferSize == ""
 }
 
 // play lets all runs connect, and then plays them together with the scene.

@@ -14,7 +14,7 @@ users:
   - {authid: service, role: service, ticket: ticket1}
 roles:
   service:
-    rules: [{uri: "", match: prefix, allow: [call, register, publish]}]
+    rules: [{uri: "", match: prefix, allow: [call, register, publish, subscribe]}]
   page:
     rules:
       - {uri: app., match: prefix, allow: [call, subscribe]}

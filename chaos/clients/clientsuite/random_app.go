@@ -1,8 +1,10 @@
 package clientsuite
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // The features that a seed draws. Those with the name of an adapter's feature need all adapters to
@@ -22,6 +24,9 @@ const (
 	featureShortTokens = "short-tokens"
 	featureAuthorizer  = "authorizer"
 	featureReloads     = "reloads"
+	featureTwin        = "twin"
+	featureRelays      = "relays"
+	featureFlush       = "flush" // an importer sends without waiting, and closes
 )
 
 // The URIs of the application. random.yaml has the rules for them.
@@ -31,6 +36,13 @@ const (
 	presenceTopic   = "app.lobby"
 	streamProcedure = "app.count"
 	outboxProcedure = "app.ingest"
+
+	jobTopic    = "app.job"
+	importTopic = "app.import"
+	resultTopic = "app.result"
+
+	feedTopic        = "app.feed"
+	quietTopicPrefix = "app.quiet."
 )
 
 const (
@@ -49,7 +61,11 @@ type application struct {
 	roomPrefix string
 	pages      []*page
 	publishers []*publisher
-	services   []*randomObject // the clients other than pages
+	services   []*randomObject // the clients other than pages and the importer's
+	// subscriptions are those of the services.
+	subscriptions []*randomObject
+	importer      *importer // may be nil
+	feed          *feed     // may be nil
 
 	lastNumber  float64
 	syncVersion float64
@@ -77,16 +93,32 @@ func newApplication(r *randomRun) *application {
 			a.features = append(a.features, feature)
 		}
 	}
-	for _, feature := range []string{featureSync, featureStreams, featureOutbox} {
+	for _, feature := range []string{featureSync, featureStreams, featureOutbox, featureFlush} {
 		lacksFeature := func(p *adapterProcess) bool { return !slices.Contains(p.features, feature) }
 		if r.oneIn(3) && !slices.ContainsFunc(r.batch.processes, lacksFeature) {
 			a.features = append(a.features, feature)
 		}
 	}
+	for _, feature := range []string{featureTwin, featureRelays} {
+		if r.oneIn(3) {
+			a.features = append(a.features, feature)
+		}
+	}
+	if r.batch.hasFeed(r.seed) {
+		a.feed = newFeed(a)
+	}
 	if a.uses(featureAuthorizer) {
 		a.roomPrefix = "room.guarded."
 	}
 	return a
+}
+
+func (a *application) String() string {
+	description := strings.Join(a.features, " ")
+	if a.feed != nil {
+		description += "; " + a.feed.String()
+	}
+	return description
 }
 
 func (a *application) uses(feature string) bool { return slices.Contains(a.features, feature) }
@@ -114,12 +146,24 @@ func (a *application) start() error {
 			return err
 		}
 	}
+
+	errs := []error{a.startService("callee", calleeTargets, a.serve)}
 	if a.uses(featureAuthorizer) {
-		if err := a.startService("authorizer", nil, a.registerAuthorizer); err != nil {
-			return err
-		}
+		errs = append(errs, a.startService("authorizer", nil, a.registerAuthorizer))
 	}
-	return a.startService("callee", calleeTargets, a.registerProcedures)
+	if a.uses(featureTwin) {
+		errs = append(errs, a.startService("twin", nil, a.subscribeTwins))
+	}
+	if a.uses(featureRelays) {
+		errs = append(errs, a.startService("worker", slices.Concat(publisherTargets, resumeTargets), a.relayEvents))
+	}
+	if a.uses(featureFlush) {
+		errs = append(errs, a.startImporter())
+	}
+	if a.feed != nil {
+		errs = append(errs, a.feed.connect())
+	}
+	return errors.Join(errs...)
 }
 
 func (a *application) startService(user string, targets []trapTarget, onConnected func(client *randomObject)) error {
@@ -145,6 +189,9 @@ func (a *application) addPublisher(client *randomObject) {
 	if isFirst && a.uses(featureSync) {
 		p.topics = append(p.topics, syncTopic)
 	}
+	if isFirst && a.uses(featureRelays) {
+		p.topics = append(p.topics, jobTopic)
+	}
 	client.line.act = func() { a.publishAny(p) }
 	a.publishers = append(a.publishers, p)
 }
@@ -161,7 +208,40 @@ func (a *application) register(client *randomObject, procedure string) {
 
 func (a *application) registerAuthorizer(client *randomObject) { a.register(client, "auth.decide") }
 
-func (a *application) registerProcedures(client *randomObject) {
+// subscribeTwins subscribes without keep to the topics of the pages.
+func (a *application) subscribeTwins(client *randomObject) {
+	a.subscribeTwin(client, a.roomPrefix, "prefix")
+	a.subscribeTwin(client, retainedTopic, "exact")
+}
+
+func (a *application) subscribeTwin(client *randomObject, topic, match string) {
+	options := Fields{"keep": false, "match": match}
+	a.subscribe(client, Fields{"topic": topic, "twin": true, "options": options})
+}
+
+// subscribe adds a subscription of a service, which lasts until the views are closed.
+func (a *application) subscribe(client *randomObject, fields Fields) {
+	a.subscriptions = append(a.subscriptions, a.run.send(client, "subscribe", fields))
+}
+
+// relayEvents subscribes with handlers that publish or call.
+func (a *application) relayEvents(client *randomObject) {
+	publish := Fields{"topic": resultTopic, "options": Fields{"acknowledge": !a.run.oneIn(3)}}
+	call := Fields{"procedure": outboxProcedure, "options": Fields{"idempotent": a.run.oneIn(2)}}
+	a.subscribe(client, Fields{"topic": jobTopic, "relay": pick(a.run.random, publish, call)})
+	a.subscribe(client, Fields{"topic": importTopic, "relay": publish})
+}
+
+// serve registers the callee's procedures. It also receives the events of the importer and the
+// relays.
+func (a *application) serve(client *randomObject) {
+	if a.uses(featureFlush) {
+		a.subscribe(client, Fields{"topic": importTopic})
+	}
+	if a.uses(featureRelays) {
+		a.subscribe(client, Fields{"topic": resultTopic})
+	}
+
 	a.register(client, outboxProcedure)
 	if a.uses(featureStreams) {
 		registration := a.run.send(client,
@@ -194,6 +274,12 @@ func (a *application) act() {
 			p.act()
 		}
 	}
+	if a.importer != nil {
+		a.importer.act()
+	}
+	if a.feed != nil {
+		a.feed.act()
+	}
 }
 
 func (a *application) publishAny(p *publisher) {
@@ -214,6 +300,15 @@ func (a *application) publish(p *publisher, topic string) {
 		command["kwargs"] = Fields{"version": a.syncVersion}
 	}
 	p.unacknowledged = append(p.unacknowledged, a.run.send(p.client, "publish", command))
+}
+
+// publishWithoutWaiting returns a publication whose reply only reports it as sent.
+func (a *application) publishWithoutWaiting(client *randomObject, topic string, bytes int) *randomObject {
+	return a.run.send(client, "publish", Fields{
+		"topic":   topic,
+		"args":    []any{a.nextNumber(), Fields{binaryValueKey: float64(bytes)}},
+		"options": Fields{"acknowledge": false},
+	})
 }
 
 // publishRound publishes to all topics except the retained one, where a new event would hide an
@@ -247,6 +342,9 @@ func (a *application) closeViews() {
 	for _, p := range a.pages {
 		p.closeViews()
 	}
+	for _, subscription := range a.subscriptions {
+		a.run.send(subscription, "unsubscribe", nil)
+	}
 }
 
 func (a *application) closeClients() {
@@ -255,5 +353,8 @@ func (a *application) closeClients() {
 	}
 	for _, client := range a.services {
 		a.run.send(client, "close", nil)
+	}
+	if a.importer != nil && a.importer.idleClient != nil {
+		a.run.send(a.importer.idleClient, "close", nil)
 	}
 }

@@ -25,17 +25,23 @@ type line struct {
 	targets []trapTarget
 	// act lets the application do something while a trap delays a message.
 	act func()
+	// onReceive gets each message to the client. It may be nil.
+	onReceive func(m message)
+	// isAimed is set if only the application starts the faults.
+	isAimed bool
 
-	clientName   string                  // of the latest connect command
-	connections  map[int]*lineConnection // the open ones, by number
-	trapsLeft    int
-	isRecovering bool // the client has not reported a session since the latest fault
+	clientName  string                  // of the latest connect command
+	connections map[int]*lineConnection // the open ones, by number
+	// unacknowledged holds the PUBLISH messages without a response.
+	unacknowledged map[requestKey]message
+	trapsLeft      int
+	isRecovering   bool // the client has not reported a session since the latest fault
 }
 
 // A lineConnection is what the proxy has seen of one connection.
 type lineConnection struct {
 	clientName    string
-	requests      map[any]message // SUBSCRIBE and UNSUBSCRIBE, by request id
+	requests      map[any]message // by request id
 	subscriptions map[any]string  // the topics, by subscription id
 	hadGoodbye    bool
 	isDraining    bool
@@ -61,20 +67,28 @@ var (
 		{"CALL", wamp.ProcedureFlush},
 		{"CALL", wamp.ProcedureLast}, {"CALL", ""},
 	}
+	resumeTargets    = []trapTarget{{"SUBSCRIBE", wamp.TopicPosition}, {"CALL", wamp.ProcedureResume}}
 	publisherTargets = []trapTarget{{"HELLO", ""}, {"PUBLISH", ""}, {"PUBLISH", ""}, {"CALL", wamp.ProcedureFlush}}
 	calleeTargets    = []trapTarget{{"HELLO", ""}, {"REGISTER", ""}, {"YIELD", ""}}
 )
 
 // addLine creates a line whose clients use a random adapter.
 func (r *randomRun) addLine(user string, targets []trapTarget) (*line, error) {
-	adapter := r.random.IntN(len(r.batch.processes))
+	return r.addLineIn(r.batch.processes, user, targets)
+}
+
+// addLineIn is like addLine, with one of these adapter processes.
+func (r *randomRun) addLineIn(processes []*adapterProcess, user string, targets []trapTarget) (*line, error) {
+	adapter := r.random.IntN(len(processes))
 	l := &line{
 		run:         r,
 		user:        user,
-		process:     r.batch.processes[adapter],
+		process:     processes[adapter],
 		targets:     targets,
 		act:         func() {},
 		connections: map[int]*lineConnection{},
+
+		unacknowledged: map[requestKey]message{},
 	}
 	l.wire = r.newObject(l, user+"."+r.batch.Adapters[adapter].Name)
 	var err error
@@ -94,13 +108,18 @@ func (l *line) record(kind string, conn int, values ...any) {
 // connect creates a client. It logs in with tokens of this lifetime, or as the user "service" if
 // that is 0.
 func (l *line) connect(tokenLifetime time.Duration) *randomObject {
+	return l.connectTo(l.run.random.IntN(stageNodes), tokenLifetime)
+}
+
+// connectTo is like connect, for a client that tries this node first.
+func (l *line) connectTo(node int, tokenLifetime time.Duration) *randomObject {
 	r := l.run
 	auth := Fields{"token": true}
 	if tokenLifetime == 0 {
 		auth = Fields{"authid": "service", "ticket": "ticket1"}
 	}
 	client := r.send(l.wire, "connect", Fields{
-		"urls":  systems.Rotate(stringsOf(l.proxy.urls()), r.random.IntN(stageNodes)),
+		"urls":  systems.Rotate(stringsOf(l.proxy.urls()), node),
 		"realm": fmt.Sprintf("suite.r%d", r.seed),
 		"user":  l.user, "auth": auth, "wait": true, "serializer": pick(r.random, "json", "msgpack"),
 		"timers": Fields{"max_backoff": 200, "suspect_refresh": 2000},
@@ -124,6 +143,10 @@ func (l *line) observe(e transcriptEntry) {
 	if c != nil && m.typeName() == "CALL" && m.at(3) == "kleeblatt.session.resume" {
 		l.run.checker.ResumeSent(c.clientName)
 	}
+	if e.kind == directionReceives && l.onReceive != nil {
+		l.onReceive(m)
+	}
+	l.observeAcknowledgement(e)
 
 	switch {
 	case e.kind == "holds":
@@ -161,8 +184,8 @@ func (l *line) observe(e transcriptEntry) {
 			l.run.checker.Interrupted(c.clientName)
 		}
 	case m.typeName() == "PUBLISH":
-		args, _ := m.at(4).([]any)
-		l.run.checker.Sent(numberAt(args, 0), e.connNumber)
+		topic, number := publicationOf(m)
+		l.run.checker.Sent(topic, number, e.connNumber)
 	case m.typeName() == "SUBSCRIBED" && !l.hasSubscription(m.at(2)):
 		request := c.requests[m.at(1)]
 		options, _ := request.at(2).(Fields)
@@ -177,7 +200,7 @@ func (l *line) observe(e transcriptEntry) {
 		c.observe(e.kind, m)
 	case m.typeName() == "UNSUBSCRIBE":
 		if topic, ok := c.subscriptions[m.at(2)]; ok {
-			l.run.removals[topic] = e.sinceStart
+			l.run.removals.add(topic, e.sinceStart)
 		}
 		c.observe(e.kind, m)
 	default:
@@ -185,10 +208,36 @@ func (l *line) observe(e transcriptEntry) {
 	}
 }
 
+// requestKey identifies a request on a line.
+type requestKey struct {
+	connNumber int
+	id         float64
+}
+
+// observeAcknowledgement pairs each PUBLISHED with its PUBLISH. A client can still read it after
+// closing its side of the connection.
+func (l *line) observeAcknowledgement(e transcriptEntry) {
+	m := message(e.values)
+	id, _ := m.at(1).(float64)
+	key := requestKey{e.connNumber, id}
+	switch {
+	case m.typeName() == "PUBLISH":
+		l.unacknowledged[key] = m
+	case m.typeName() == "PUBLISHED" && e.kind == directionReceives:
+		l.run.checker.Acknowledged(publicationOf(l.unacknowledged[key]))
+		delete(l.unacknowledged, key)
+	}
+}
+
+func publicationOf(publish message) (topic string, number int) {
+	args, _ := publish.at(4).([]any)
+	return fmt.Sprint(publish.at(3)), numberAt(args, 0)
+}
+
 // recordRemovals notes the end of a connection's subscriptions.
 func (l *line) recordRemovals(c *lineConnection, e transcriptEntry) {
 	for _, topic := range c.subscriptions {
-		l.run.removals[topic] = e.sinceStart
+		l.run.removals.add(topic, e.sinceStart)
 	}
 }
 
@@ -217,6 +266,13 @@ func isLiveValue(event message) bool {
 
 // removalTimes holds when a subscription to each topic or pattern has last ended.
 type removalTimes map[string]time.Duration
+
+// add leaves out the quiet topics, of which there are thousands, and whose handlers are all kept.
+func (r removalTimes) add(topic string, now time.Duration) {
+	if !strings.HasPrefix(topic, quietTopicPrefix) {
+		r[topic] = now
+	}
+}
 
 // hasRecent reports whether the other nodes may not yet know that a subscription which overlaps the
 // topic has ended. The URI of each pattern in a run is a prefix of its topics.
@@ -253,17 +309,23 @@ func (c *lineConnection) observe(direction string, m message) {
 	}
 }
 
-// maybeStartFault sometimes cuts the connections or announces a drain, and sets the first of the
-// traps that follow.
 func (l *line) maybeStartFault() {
-	r := l.run
 	stepsPerFault := 60
 	if l.isRecovering { // many faults in a row would keep the client away for longer than resume_grace
 		stepsPerFault = 400
 	}
-	if len(l.targets) == 0 || len(l.connections) == 0 || !r.oneIn(stepsPerFault) {
+	if !l.isAimed && l.run.oneIn(stepsPerFault) {
+		l.startFault()
+	}
+}
+
+// startFault cuts the connections or announces a drain, and sets the first of the traps that follow.
+func (l *line) startFault() {
+	r := l.run
+	if len(l.targets) == 0 || len(l.connections) == 0 {
 		return
 	}
+
 	r.faultCount++
 	l.isRecovering = true
 	l.trapsLeft = r.random.IntN(maxTrapsPerFault + 1)
@@ -286,6 +348,16 @@ func (l *line) cut(conn int) {
 	for _, t := range l.proxy.selectTunnels(conn) {
 		t.closeBothSides()
 	}
+}
+
+// isDraining reports whether the node of an open connection has announced its shutdown.
+func (l *line) isDraining() bool {
+	for _, c := range l.connections {
+		if c.isDraining {
+			return true
+		}
+	}
+	return false
 }
 
 func (l *line) announceDrain() {

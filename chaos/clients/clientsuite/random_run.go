@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"kleeblatt/chaos/clients/clientcheck"
@@ -40,6 +39,7 @@ type randomRun struct {
 	removals      removalTimes
 	step          int
 	scheduled     map[int][]func() // by step
+	isRestarting  bool
 	sceneHasEnded bool
 	faultCount    int
 }
@@ -68,7 +68,7 @@ func newRandomRun(b *randomBatch, seed uint64) *randomRun {
 func (r *randomRun) play(ctx context.Context, onConnected func()) RandomResult {
 	result := RandomResult{
 		Seed:        r.seed,
-		Description: fmt.Sprintf("%v; %s", r.batch.stage, strings.Join(r.app.features, " ")),
+		Description: fmt.Sprintf("%v; %v", r.batch.stage, r.app),
 	}
 	problems := r.start(ctx)
 	onConnected()
@@ -97,7 +97,12 @@ func (r *randomRun) start(ctx context.Context) []string {
 	if err := r.app.start(); err != nil {
 		return []string{err.Error()}
 	}
-	return append(r.await(ctx, r.checker.Unanswered), r.checker.Violations()...)
+
+	problems := append(r.await(ctx, r.checker.Unanswered), r.checker.Violations()...)
+	if len(problems) == 0 && r.app.feed != nil {
+		return r.app.feed.subscribe(ctx)
+	}
+	return problems
 }
 
 func (r *randomRun) playFaults(ctx context.Context) {
@@ -210,8 +215,12 @@ func (r *randomRun) onSceneStep(step string) {
 	switch step {
 	case restartBegins:
 		r.checker.RestartBegan()
+		r.isRestarting = true
 	case outageBegins:
 		r.checker.OutageBegan()
+		if r.app.feed != nil {
+			r.app.feed.onOutage()
+		}
 	case outageEnds:
 		r.checker.OutageEnded()
 	case sceneEnds:

@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -100,6 +101,11 @@ func newStage(batch uint64, timeout time.Duration, announce func(string)) *stage
 }
 
 func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+// pickMagnitude draws a number from lo to hi, with the same probability for each order of magnitude.
+func pickMagnitude(random *rand.Rand, lo, hi int) int {
+	return int(float64(lo) * math.Pow(float64(hi)/float64(lo), random.Float64()))
+}
 
 func (s *stage) String() string {
 	return fmt.Sprintf("%s, workers: %d, link delay: %v", s.name, s.workers, s.linkDelay)

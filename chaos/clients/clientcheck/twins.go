@@ -1,0 +1,40 @@
+package clientcheck
+
+import "slices"
+
+// isTwin reports whether a handler without keep shows what the kept ones must get at least.
+func (h *handler) isTwin() bool { return h.fields["twin"] == true }
+
+// isOwedLikeTwin reports whether a kept handler must get a publication because a twin has got it.
+// That does not depend on an acknowledgement or on most notices.
+func (c *Checker) isOwedLikeTwin(h *handler, p *publication) bool {
+	if !p.reachedTwin || !h.isKept() || !h.succeeded || p.issuedAt <= max(h.repliedAt, h.twinExcusedUntil) {
+		return false
+	}
+
+	// A node can fail after it has forwarded the event only to the twin's node.
+	if !p.isAccepted() && len(c.outages) > 0 {
+		return false
+	}
+	return !h.hasNewerValue(p)
+}
+
+// hasNewerValue reports whether a handler follows the retained value of a publication's topic, and
+// has got a later one.
+func (h *handler) hasNewerValue(p *publication) bool {
+	return h.option("get_retained") == true && slices.ContainsFunc(h.deliveries, func(d delivery) bool {
+		return d.publication.topic() == p.topic() && d.publication.issuedAt > p.issuedAt
+	})
+}
+
+// differsFromTwin reports whether a gap notice may cover events that a twin has got. A twin has
+// subscribed before any fault, stays connected, and accepts events in any order.
+func (c *Checker) differsFromTwin(h *handler, reason string) bool {
+	switch reason {
+	case "no_start", "out_of_order":
+		return true
+	case "evicted":
+		return period{h.issuedAt, c.now}.containsAny(h.client.interruptions)
+	}
+	return false
+}
