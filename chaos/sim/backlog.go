@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"time"
 
 	"kleeblatt/internal/testing/simnode"
@@ -66,29 +65,15 @@ func (w *World) backlogEnd(node int, at int64) int64 {
 	return at
 }
 
-// hasTimedOutBehindBacklog reports whether a call of kleeblatt.session.last has waited its whole
-// time while a link was full, or a slow start starved a worker, for most of it. A node's
-// confirmation and its replay have to follow its earlier events and mailbox entries.
-func (w *World) hasTimedOutBehindBacklog(x *historyRead) bool {
-	const timeout = int64(5 * time.Second)
-	if x.limit == 0 || x.receivedAt-x.sentAt < timeout {
-		return false
-	}
+// mayHaveBacklogs reports whether a message can wait for any time without a fault: behind large
+// events on a shrunken link, or in the mailbox of a worker that starts slowly with small steps.
+func (w *World) mayHaveBacklogs() bool {
+	return w.plan.has(withLargeEvents) || (w.plan.has(withSlowStarts) && w.params.limits.mailboxEntries != 0)
+}
 
-	wasStarved := func(l *loop) bool {
-		return min(l.lastStarvedAt, x.receivedAt)-max(l.lastStarvedFrom, x.sentAt) > timeout/2
-	}
-	return slices.ContainsFunc(w.sites, func(s *site) bool {
-		if s.process != nil && slices.ContainsFunc(s.process.loops, wasStarved) {
-			return true
-		}
-
-		var fullTime int64
-		for _, p := range s.fullLinkPeriods.finishedPeriods {
-			fullTime += max(min(p.until, x.receivedAt)-max(p.from, x.sentAt), 0)
-		}
-		return fullTime > timeout/2
-	})
+// hasTimedOut reports whether a call of kleeblatt.session.last has waited its whole time.
+func (x *historyRead) hasTimedOut() bool {
+	return x.limit != 0 && x.receivedAt-x.sentAt >= int64(5*time.Second)
 }
 
 // recordBacklogAtExit records whether large events still fill a link when the last step of a drain

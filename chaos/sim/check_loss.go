@@ -126,7 +126,7 @@ func (ed expectedDelivery) checkArrivedOrAnnounced() {
 		first = earliestNonZero(first, ed.gapNoticeTimeAsOf(ed.publication.sentAt))
 		countIf(&l.counters.KeptLossesAnnounced, arrived == 0)
 
-		isLate := deadline != 0 && deadline < first
+		isLate := !l.waivesTimeLimits && deadline != 0 && deadline < first
 		if isLate && !ed.sourceHadDuplicateName() && !ed.recipientWasForgottenBy(deadline) {
 			l.reportViolation(ruleDeliveryDeadline, "%v has neither %v nor a notice for %v from %v until %v",
 				ed.application, ed.publication.describe(), ed.subscription.pattern, timeSinceRunStart(deadline),
@@ -343,17 +343,6 @@ func (ed expectedDelivery) deadline(accepted int64) int64 {
 // isHealthyFrom reports whether maxHealthyGapNoticeDelay applies to a wait that begins at from.
 func (ed expectedDelivery) isHealthyFrom(from int64) bool {
 	d := ed.application.checker
-	end := from + maxHealthyGapNoticeDelay
-	if d.worstFault(from-d.ledger.tolerances.faultRecovery, end) != noFault {
-		return false
-	}
-
-	// If a node dies during another fault, its peers cannot tell what it has acknowledged. Unless
-	// it restarts, they send the notice when it counts as unreachable.
-	awaitsSource := slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
-		source := d.receivingIncarnation(t)
-		isStillDown := !isActiveAt(source.exitedAt, end) && d.faultJournal.incarnationAt(source.node, from) == source
-		return isStillDown && d.worstFault(source.exitedAt, source.exitedAt) == severeFault
-	})
-	return !awaitsSource || d.worstFault(end-maxGapNoticeDelay, end) == noFault
+	return d.worstFault(from-d.ledger.tolerances.faultRecovery, from+maxHealthyGapNoticeDelay) == noFault &&
+		!d.ledger.waivesTimeLimits
 }

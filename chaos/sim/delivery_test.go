@@ -232,14 +232,18 @@ func TestDeliveryChecker(t *testing.T) {
 			s.wait(50)
 			s.gap(gapReasonUnreachable, "n01", s.exact)
 		}, ruleDeliveryDeadline},
-		{"announced 30 s after a crash during another fault", func(s *scene) {
-			s.fault(severeFault, 2)
+		{"announced late, in a run without promised times", func(s *scene) {
+			s.d.ledger.waivesTimeLimits = true
+			s.fault(severeFault, 90)
 			s.publish("t.a", true)
-			s.fault(crashWithClosedSockets, 0)
-			s.wait(29)
+			s.wait(50)
 			s.gap(gapReasonUnreachable, "n01", s.exact)
 			s.exact.endedAt = s.now
 		}, ""},
+		{"never announced, in a run without promised times", func(s *scene) {
+			s.d.ledger.waivesTimeLimits = true
+			s.publish("t.a", true)
+		}, ruleNoUnannouncedLoss},
 		{"announced 50 s after a crash during another fault", func(s *scene) {
 			s.fault(severeFault, 10)
 			s.publish("t.a", true)

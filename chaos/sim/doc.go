@@ -137,6 +137,14 @@
 // (history_follower.go, check_join.go). check_copies.go counts an event's copies at its PUBLISHED,
 // and check_traffic.go compares the messages between the nodes with the work that they do.
 //
+// # Time limits
+//
+// The manual promises times only with the default limits and one fault at a time, so only such runs
+// check how long a response, an event or a notice takes. PUBLISHED also needs near nodes. In the
+// other runs, they are due after the final repair. The nodes' own timeouts may expire without a
+// fault only in runs with backlogs (backlog.go). All runs check duplicates, order, the causes of
+// notices and the traffic.
+//
 // # Allowances
 //
 // Besides the cases that the product's packages list in their doc.go, the checkers allow the
@@ -181,8 +189,6 @@
 //   - Self-repair. A repair may take forget_after plus a minute, and critical alarms another
 //     minute. After a power cut, reads may lack events that neither wait nor disks covered. --with
 //     storage usually overlaps its faults, and excuses data that two losses may have destroyed.
-//     last may have the notice unreachable after waiting its full 5 s, if for most of that time a
-//     link was full, or slow-starts with small-limits kept a worker's mailbox from emptying.
 //   - Disposable nodes. A node that crashes before it is ready may cause any gap notice. These runs
 //     omit the features that need a fixed set of hosts.
 //   - Slow nodes. The clients of healthy nodes may be delayed for the first 10 s, and the final

@@ -1,10 +1,14 @@
 package sim
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A run may end while faults are active and subscribers are disconnected. The delivery checker
 // cannot distinguish a lost event from a late one then. An extra phase, the epilogue, therefore
-// repairs all faults and runs until every expected event has arrived or is covered by a gap notice.
+// repairs all faults and runs until every expected event has arrived or is covered by a gap notice,
+// and every late request has its response.
 
 // maxRunTimeAfterFinalRepair is the longest that a run continues after its final repair of all
 // faults. It allows for the longest time that a client stays disconnected or the slowest membership
@@ -14,14 +18,17 @@ const maxRunTimeAfterFinalRepair = 140 * time.Second
 func (wl *workload) repairAndCheckDeliveries() {
 	w := wl.world
 	d := wl.deliveryChecker
-	if !d.allDeliveriesResolved() {
+	isResolved := func() bool {
+		return !slices.ContainsFunc(wl.ledger.lateRequests, lateRequest.isPending) && d.allDeliveriesResolved()
+	}
+	if !isResolved() {
 		w.logf("the epilogue begins")
 		w.faultInjector.repairAll()
 
 		end := w.now + int64(maxRunTimeAfterFinalRepair)
 		for {
 			isRunning := w.runUntil(w.now + int64(time.Second))
-			if !isRunning || w.now >= end || d.allDeliveriesResolved() {
+			if !isRunning || w.now >= end || isResolved() {
 				break
 			}
 		}
@@ -29,6 +36,11 @@ func (wl *workload) repairAndCheckDeliveries() {
 	}
 
 	if !w.isAborted() {
+		for _, r := range wl.ledger.lateRequests {
+			if r.isPending() {
+				r.report()
+			}
+		}
 		d.checkLosses()
 		d.checkGapNotices()
 		if !w.plan.has(withOneFault) {

@@ -93,7 +93,6 @@ func (n *network) setBlackHole(from, to *site, mtu int, on bool) {
 	n.world.faultJournal.recordPartition(from, to, on)
 	if on {
 		n.path(from, to).mtu = mtu
-		from.lastBlackHoleAt = n.world.now
 		return
 	}
 

@@ -9,8 +9,6 @@ import (
 // two clients only if the journal has a fault that could cause the error, and healthHistory shows
 // the fault's effects.
 type faultRecorder struct {
-	lastFlapAt int64 // when partitionRepeatedly last started a partition, or packets were held back once more
-
 	world        *World
 	faultsByPair [][]faultRecord // faultsByPair[a][b], with b <= a, holds the faults between sites a and b
 	faultsBySite []faultRecord   // the faults that affect a single site, by site index

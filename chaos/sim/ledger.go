@@ -62,12 +62,11 @@ type ledger struct {
 	// hasDuplicateName reports whether a second process has used this node name, so that a link may
 	// have led to the wrong process.
 	hasDuplicateName func(name string) bool
-	// linksUnstableSince reports whether repeated short partitions, or faults of distant peers,
-	// have left a node without a stable link since the given time. It may be nil.
-	linksUnstableSince func(node int, since int64) bool
-	// blackHoleBeganSince reports whether a path from a node has begun to drop large packets since
-	// the given time. It is nil if linksUnstableSince is.
-	blackHoleBeganSince func(node int, since int64) bool
+	// waivesTimeLimits is set unless the run has the default limits and at most one fault at a time.
+	// Responses, events and notices are then due only after the final repair.
+	waivesTimeLimits bool
+	hasFarNodes      bool
+	lateRequests     []lateRequest // those that are due after the final repair
 	// resumeGrace is how long events are kept for a disconnected client.
 	resumeGrace int64
 	// deadNodePurgeTime is how long the nodes may take to drop a dead node's routing table entries.

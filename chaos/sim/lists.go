@@ -173,8 +173,7 @@ func (r *listRound) isGuaranteed() bool {
 	b := r.visitor.conn.process
 	since := r.startedAt - wl.ledger.tolerances.faultRecovery
 	for _, p := range []*process{a, b} {
-		wasStarved := slices.ContainsFunc(p.loops, func(l *loop) bool { return l.lastStarvedAt > since })
-		if wasStarved || p.startedAt > since || w.hasDuplicateNode(p.site.name) {
+		if p.readyAt > since || w.hasDuplicateNode(p.site.name) {
 			return false
 		}
 	}
