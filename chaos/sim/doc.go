@@ -107,6 +107,9 @@
 // Subscribers of other libraries that miss events in a partition or behind a stalled peer
 // must be closed afterwards, and all others must stay (lost_events.go).
 //
+// A world with the default limits has large and fast events, and up to 10,000 subscriptions. A kept
+// subscriber must get at least what its twin without x_keep gets (load.go).
+//
 // The replicas of a service freeze, slow down, fail and respond late (services.go).
 // check_services.go checks their concurrency limits, and that calls skip them only while they fail.
 //

@@ -51,6 +51,8 @@ type strictnessCounters struct {
 	// stayed.
 	ClosedAfterLoss, SparedAfterLoss uint64
 
+	LoadScenes, LoadEvents, LoadBytes uint64 // the scenes of the feature load, and their events
+
 	// These count the scenes of the feature bursts to which all rules applied, the final responses,
 	// the progressive calls that have succeeded, and the readings that a collector has got.
 	BurstScenesJudged, BurstResponses, BurstUploads, BurstReadings uint64
@@ -72,6 +74,11 @@ func (c *strictnessCounters) summary(out io.Writer) {
 	if c.SparedAfterLoss > 0 {
 		fmt.Fprintf(out, "other WAMP libraries: %d subscribers closed after a loss, %d spared\n",
 			c.ClosedAfterLoss, c.SparedAfterLoss)
+	}
+
+	if c.LoadScenes > 0 {
+		fmt.Fprintf(out, "load with the default limits: %d scenes, %d events, %d MB\n",
+			c.LoadScenes, c.LoadEvents, c.LoadBytes/1e6)
 	}
 
 	if c.LoneSavedLists > 0 {
