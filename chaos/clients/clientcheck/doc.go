@@ -45,7 +45,8 @@
 //
 //   - The notice is out_of_order or no_start, or evicted after a lost connection.
 //   - The event was not acknowledged, and a node has had an outage.
-//   - The handler has get_retained, and has got a newer value.
+//
+// Under both rules, a handler with get_retained skips the values that are older than its own.
 //
 // When flush or close succeeds, the earlier publications that were reported as sent have been
 // acknowledged, so they must arrive too. No handler gets an event after close. Each publication or

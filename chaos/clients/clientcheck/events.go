@@ -295,7 +295,7 @@ func (c *Checker) missingEvents(h *handler) (found []string) {
 
 		latest = p
 		switch {
-		case h.has(p) || !c.isRequired(h, p):
+		case h.has(p) || !c.isRequired(h, p) || h.hasNewerValue(p):
 		case c.isOwedLikeTwin(h, p):
 			missingBesideTwin = append(missingBesideTwin, p.number)
 		default:
@@ -317,6 +317,21 @@ func (c *Checker) missingEvents(h *handler) (found []string) {
 		}
 	}
 	return found
+}
+
+// hasNewerValue reports whether a handler with get_retained skips a publication as outdated. It has
+// got a later one as the retained event, or an earlier one whose retry has followed the publication.
+func (h *handler) hasNewerValue(p *publication) bool {
+	return h.option("get_retained") == true && slices.ContainsFunc(h.deliveries, func(d delivery) bool {
+		value := d.publication
+		if value.topic() != p.topic() {
+			return false
+		}
+		if value.issuedAt > p.issuedAt {
+			return d.isRetained
+		}
+		return value.lastConnection > p.firstConnection
+	})
 }
 
 func abridged(numbers []int) string {

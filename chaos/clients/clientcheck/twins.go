@@ -1,7 +1,5 @@
 package clientcheck
 
-import "slices"
-
 // isTwin reports whether a handler without keep shows what the kept ones must get at least.
 func (h *handler) isTwin() bool { return h.fields["twin"] == true }
 
@@ -13,18 +11,7 @@ func (c *Checker) isOwedLikeTwin(h *handler, p *publication) bool {
 	}
 
 	// A node can fail after it has forwarded the event only to the twin's node.
-	if !p.isAccepted() && len(c.outages) > 0 {
-		return false
-	}
-	return !h.hasNewerValue(p)
-}
-
-// hasNewerValue reports whether a handler follows the retained value of a publication's topic, and
-// has got a later one.
-func (h *handler) hasNewerValue(p *publication) bool {
-	return h.option("get_retained") == true && slices.ContainsFunc(h.deliveries, func(d delivery) bool {
-		return d.publication.topic() == p.topic() && d.publication.issuedAt > p.issuedAt
-	})
+	return p.isAccepted() || len(c.outages) == 0
 }
 
 // differsFromTwin reports whether a gap notice may cover events that a twin has got. A twin has
