@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/wamp"
 )
 

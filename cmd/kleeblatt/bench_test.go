@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/golden"
 )
 

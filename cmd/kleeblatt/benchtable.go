@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 )
 
 // benchLabels holds the labels of the result table's rows, for each kind of load test.

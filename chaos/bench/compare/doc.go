@@ -11,7 +11,7 @@
 //
 // The metric is messages per CPU second of the router, because background load affects that less
 // than wall-clock throughput. The programs run each workload back to back, and ratios are computed
-// within a round. The generator is a process of kleeblatt-chaos that runs internal/client/bench
+// within a round. The generator is a process of kleeblatt-chaos that runs internal/ops/bench
 // ([Generate]).
 //
 // The measurements are divided into parts, which parts.go lists. A part has its tables, and one
@@ -30,7 +30,7 @@
 // process id. It requires Linux.
 //
 // Imports: internal/testing/systems starts the programs, chaos/eval/scenario detects a complete
-// cluster and describes the machine, internal/client/bench generates the load, and chaos/bench/nats
+// cluster and describes the machine, internal/ops/bench generates the load, and chaos/bench/nats
 // is its client for nats-server. The parts rooms and connections have their own generator,
 // chaos/bench/rooms, and the part app has chaos/bench/app, whose lower bound is chaos/bench/floor.
 // The part capacity runs simulated clusters, with chaos/bench/lockstep.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/wamp"
 )
 

@@ -20,7 +20,7 @@ import (
 	"kleeblatt/chaos/bench/nats"
 	"kleeblatt/chaos/bench/rooms"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 )
 
 // GeneratorCommand is the subcommand of kleeblatt-chaos that calls [Generate].

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kleeblatt/chaos/lab/blocks"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/stats"
 )
 

@@ -7,7 +7,7 @@ import (
 	"kleeblatt/chaos/bench/app"
 	"kleeblatt/chaos/bench/lockstep"
 	"kleeblatt/chaos/bench/rooms"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/wamp"
 )
 

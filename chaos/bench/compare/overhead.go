@@ -10,7 +10,7 @@ import (
 	"kleeblatt/chaos/eval/scenario"
 	"kleeblatt/chaos/lab/bare"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"

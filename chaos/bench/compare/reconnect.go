@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/testing/task"

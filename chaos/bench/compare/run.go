@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/eval/scenario"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/systems"
 )

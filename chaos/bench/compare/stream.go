@@ -7,7 +7,7 @@ import (
 
 	"kleeblatt/chaos/lab/bare"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

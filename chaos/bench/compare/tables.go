@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/wamp"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"kleeblatt/chaos/lab/blocks"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/stats"
 )
 

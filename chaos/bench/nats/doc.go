@@ -17,6 +17,6 @@
 // PING. Calls are NATS requests with a reply inbox. One goroutine reads from a
 // conn, and any goroutine may write to it.
 //
-// Imports: internal/client/bench and internal/wamp/codec, for the message types
+// Imports: internal/ops/bench and internal/wamp/codec, for the message types
 // that benchmarks use.
 package nats

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/bench/websocket"
-	"kleeblatt/internal/client/bench/histogram"
+	"kleeblatt/internal/ops/bench/histogram"
 )
 
 const (

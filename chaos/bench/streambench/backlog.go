@@ -11,8 +11,8 @@ import (
 	"time"
 
 	engine "kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/client/outbox"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/transport/client"
 )
 

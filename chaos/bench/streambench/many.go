@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/client/bench/histogram"
+	"kleeblatt/internal/ops/bench/histogram"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )

@@ -6,7 +6,7 @@ import (
 
 	"kleeblatt/chaos/bench/nats"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/systems"
 	"kleeblatt/internal/wamp"
 )

@@ -33,6 +33,6 @@
 // exited when [Run] returns.
 //
 // Imports: internal/testing/systems, chaos/faults/netlab (network partitions), chaos/lab/raw,
-// chaos/bench/nats, internal/client and internal/client/bench with their codecs,
+// chaos/bench/nats, internal/client and internal/ops/bench with their codecs,
 // internal/release (image sizes).
 package scenario

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/systems"
 )

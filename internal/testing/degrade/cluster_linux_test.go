@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/ops/bench"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/wamp"
 )

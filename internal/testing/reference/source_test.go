@@ -19,7 +19,7 @@ const root = "../../.."
 
 // notProduct are folders with tools and test support, which the reference does not describe.
 var notProduct = []string{
-	"bin", "chaos", "cmd/kleeblatt-chaos", "cmd/release", "internal/release", "internal/client/bench",
+	"bin", "chaos", "cmd/kleeblatt-chaos", "cmd/release", "internal/release", "internal/ops/bench",
 	"internal/testing/lint",
 	"internal/node/nodetest", "internal/testing/routertest",
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/client/bench/histogram"
+	"kleeblatt/internal/ops/bench/histogram"
 	"kleeblatt/internal/wamp/codec"
 )
 

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"kleeblatt/internal/client/bench/histogram"
+	"kleeblatt/internal/ops/bench/histogram"
 )
 
 // Report is the result of a run. Counts cover the whole run, and rates and latencies its measured
