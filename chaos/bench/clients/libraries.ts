@@ -22,8 +22,8 @@ export interface Connection {
   acknowledged: Request;
   close(): unknown;
   publish?: Request;
-  /** Set if `publish` waits for an acknowledgement. */
-  send?: Request;
+  /** Publishes a number of events, and returns when all are acknowledged. */
+  loop?(topic: string, value: any, count: number): Promise<unknown>;
   /** Set if the library has a cheaper round trip than an acknowledged publication. */
   flush?(): Promise<void>;
   call?: Request;
@@ -35,13 +35,14 @@ const url = (server: string, path = "") => `ws://${host}:${settings.ports[server
 
 async function openKleeblatt(): Promise<Connection> {
   const session = await connect(url("kleeblatt", "/ws"));
-  const publish: Request = (topic, value) => session.publish(topic, [value]);
 
   return {
     subscribe: (topic, keep, take) => session.subscribe(topic, ({args}) => take(args[0]), {keep}),
-    publish,
-    send: (topic, value) => session.publish(topic, [value], {acknowledge: false}),
-    acknowledged: publish,
+    publish: (topic, value) => session.publish(topic, [value], {acknowledge: false, once: false}),
+    async loop(topic, value, count) {
+      for (let i = 1; i <= count; i++) await session.publish(topic, [value], {acknowledge: i === count});
+    },
+    acknowledged: (topic, value) => session.publish(topic, [value]),
     call: (name, value) => session.call(name, [value]),
     register: (name) => session.register(name, ({args}) => args[0]),
     close: () => session.close(),
@@ -54,6 +55,10 @@ async function openNats(forBytes: boolean): Promise<Connection> {
   const encode = forBytes ? (value: any) => value : JSON.stringify;
   const decode = (message: Pick<Msg, "data" | "json">) => (forBytes ? message.data : message.json());
 
+  let messageNumber = 0;
+  const acknowledged: Request = (topic, value) =>
+    streams.publish(topic, encode(value), {msgID: topic + messageNumber++});
+
   async function consume(topic: string, take: (value: unknown) => void) {
     const consumer = await streams.consumers.get("keep", {filter_subjects: [topic]});
     await consumer.consume({max_messages: 4096, callback: (message) => take(decode(message))});
@@ -64,7 +69,8 @@ async function openNats(forBytes: boolean): Promise<Connection> {
       keep ? consume(topic, take) : client.subscribe(topic, {callback: (_, message) => take(decode(message))}),
     publish: (topic, value) => client.publish(topic, encode(value)),
     flush: () => client.flush(),
-    acknowledged: (topic, value) => streams.publish(topic, encode(value)),
+    loop: (topic, value, count) => Promise.all(Array.from({length: count}, () => acknowledged(topic, value))),
+    acknowledged,
     call: async (name, value) => decode(await client.request(name, encode(value), {timeout})),
     register: (name) =>
       client.subscribe(name, {callback: (_, message) => void message.respond(encode(decode(message)))}),
@@ -126,6 +132,24 @@ async function openAutobahn(forBytes: boolean): Promise<Connection> {
     register: (name) => session.register(name, (args: unknown[]) => args[0]),
     close: () => connection.close(),
   };
+}
+
+/**
+ * After 4,096 frames in a process, the WebSocket of Node.js 22 masks seven times more slowly. This puts every worker
+ * into that state, however many frames its library sends in the earlier rows.
+ */
+export async function useUpWebSocketMasks(): Promise<void> {
+  const socket = new globalThis.WebSocket(url("kleeblatt", "/ws"), "wamp.2.json");
+  const next = (event: string) => new Promise((resolve) => socket.addEventListener(event, resolve, {once: true}));
+  await next("open");
+  socket.send(JSON.stringify([1, "realm1", {roles: {publisher: {}}}]));
+  await next("message");
+
+  for (let request = 1; request <= 4096; request++) {
+    socket.send(JSON.stringify([16, request, {acknowledge: request === 4096}, "warm.up"]));
+  }
+  await next("message");
+  socket.close();
 }
 
 /** Each function opens a connection for objects, or one for bytes. */

@@ -8,7 +8,7 @@ The workers have these actions:
     listen, register    subscribe to the row's topics, or register a procedure that returns its argument
     expect, check       reset the count of events, and verify that count and the last value
     open, close         open or close the connection that "subscribe" uses
-    publish, send, acknowledged, call, subscribe    perform that operation `count` times
+    publish, loop, acknowledged, call, subscribe    perform that operation `count` times
 """
 
 import argparse
@@ -50,7 +50,7 @@ class Client:
     def prepare(self, row: Row, seconds: float) -> int:
         """Sets up a row and warms it up. Returns the number of operations that take about this much CPU time."""
         # The prefix selects Centrifugo's namespace, and JetStream's stream.
-        is_stored = row.keep or row.operation == "acknowledged"
+        is_stored = row.keep or row.operation in ("loop", "acknowledged")
         self._name = f"{'keep' if is_stored else 'plain'}:t.n{next(_numbers)}"
         if row.operation == "receive":
             self._worker.run("listen", row, self._name, row.topics)

@@ -4,6 +4,7 @@ measure.py describes the actions. Handlers get decoded values, and are of each l
 """
 
 import asyncio
+import itertools
 import json
 import logging
 import os
@@ -38,8 +39,8 @@ class Connection:
     acknowledged: Request
     close: Callable[[], Awaitable[Any]]
     publish: Request = unsupported
-    # Set if `publish` waits for an acknowledgement.
-    send: Request | None = None
+    # Publishes a number of events, and returns when all are acknowledged.
+    loop: Callable[[str, Any, int], Awaitable[None]] = unsupported
     # Set if the library has a cheaper round trip than an acknowledged publication.
     flush: Callable[[], Awaitable[Any]] | None = None
     call: Request = unsupported
@@ -80,10 +81,14 @@ async def open_kleeblatt(for_bytes: bool) -> Connection:
     async def echo(value: Any) -> Any:
         return value
 
+    async def loop(topic: str, value: Any, count: int) -> None:
+        for remaining in reversed(range(count)):
+            await session.publish(topic, value, acknowledge=remaining == 0)
+
     return Connection(
         subscribe=lambda topic, keep: session.subscribe(topic, on_event, keep=keep),
-        publish=session.publish,
-        send=lambda topic, value: session.publish(topic, value, acknowledge=False),
+        publish=lambda topic, value: session.publish(topic, value, acknowledge=False, once=False),
+        loop=loop,
         acknowledged=session.publish,
         call=session.call,
         register=lambda name: session.register(name, echo),
@@ -112,11 +117,22 @@ async def open_nats(for_bytes: bool) -> Connection:
     async def echo(message: Msg) -> None:
         await message.respond(encode(decode(message.data)))
 
+    message_numbers = itertools.count()
+
+    def unique_id(topic: str) -> dict[str, str]:
+        return {"Nats-Msg-Id": f"{topic}{next(message_numbers)}"}
+
+    async def loop(topic: str, value: Any, count: int) -> None:
+        for _ in range(count):
+            await jetstream.publish_async(topic, encode(value), headers=unique_id(topic))
+        await jetstream.publish_async_completed()
+
     return Connection(
         subscribe=subscribe,
         publish=lambda topic, value: client.publish(topic, encode(value)),
+        loop=loop,
         flush=lambda: client.flush(TIMEOUT_SECONDS),
-        acknowledged=lambda topic, value: jetstream.publish(topic, encode(value)),
+        acknowledged=lambda topic, value: jetstream.publish(topic, encode(value), headers=unique_id(topic)),
         call=call,
         register=lambda name: client.subscribe(name, cb=echo),
         close=client.close,
@@ -191,17 +207,17 @@ async def subscribe_all(connection: Connection, command: Command) -> None:
         await connection.flush()
 
 
-async def publish_in_loop(connection: Connection, publish: Request, command: Command) -> None:
+async def publish_in_loop(connection: Connection, command: Command) -> None:
     """Ends each window with a round trip."""
     value = PAYLOADS[command.payload]
     for _ in range(command.count // command.window):
         for _ in range(command.window - 1):
-            await publish(command.name, value)
+            await connection.publish(command.name, value)
 
         if connection.flush is None:
             await connection.acknowledged(command.name, value)
         else:
-            await publish(command.name, value)
+            await connection.publish(command.name, value)
             await connection.flush()
 
 
@@ -250,9 +266,10 @@ class Worker:
             case "close":
                 await self._spare.close()
             case "publish":
-                await publish_in_loop(connection, connection.publish, command)
-            case "send":
-                await publish_in_loop(connection, connection.send or connection.publish, command)
+                await publish_in_loop(connection, command)
+            case "loop":
+                for _ in range(command.count // command.window):
+                    await connection.loop(command.name, PAYLOADS[command.payload], command.window)
             case "acknowledged":
                 await request_concurrently(connection.acknowledged, command)
             case "call":

@@ -3,7 +3,7 @@
 import assert from "node:assert";
 import {writeSync} from "node:fs";
 import {checkValue, executeCommands, payloads, settings, type Command} from "./commands.ts";
-import {libraries, type Connection, type Request} from "./libraries.ts";
+import {libraries, useUpWebSocketMasks, type Connection, type Request} from "./libraries.ts";
 
 const open = libraries[process.argv[3]];
 const connections = new Map<boolean, Promise<Connection>>();
@@ -32,10 +32,10 @@ async function subscribeAll(connection: Connection, {name, keep, count}: Command
 
 /** Ends each window with a round trip. */
 async function publishInLoop(command: Command): Promise<void> {
-  const {action, name, count, window} = command;
+  const {name, count, window} = command;
   const value = payloads[command.payload];
   const connection = await connectionFor(command);
-  const publish = (action === "send" && connection.send) || connection.publish!;
+  const publish = connection.publish!;
 
   for (let sent = 0; sent < count; sent += window) {
     for (let i = 1; i < window; i++) {
@@ -63,6 +63,7 @@ async function requestConcurrently(request: Request, {name, payload, count, wind
   return result;
 }
 
+await useUpWebSocketMasks();
 await executeCommands({
   listen: async (command) => subscribeAll(await connectionFor(command), command),
   async register(command) {
@@ -86,7 +87,11 @@ await executeCommands({
   close: () => spare.close(),
 
   publish: publishInLoop,
-  send: publishInLoop,
+  async loop(command) {
+    const {name, payload, count, window} = command;
+    const connection = await connectionFor(command);
+    for (let sent = 0; sent < count; sent += window) await connection.loop!(name, payloads[payload], window);
+  },
   acknowledged: async (command) => requestConcurrently((await connectionFor(command)).acknowledged, command),
   async call(command) {
     const connection = await connectionFor(command);

@@ -26,8 +26,9 @@ PAYLOADS: dict[str, Any] = {
     "bytes": bytes(range(250)) * 4000,
 }
 
-# "publish" is a library's default publication, and "send" waits for no acknowledgement. They differ only in kleeblatt.
-Operation = Literal["receive", "publish", "send", "acknowledged", "call", "serve", "subscribe"]
+# Each operation has one guarantee in all libraries. "publish" has neither acknowledgements nor retries. "loop" does not
+# wait for each event, but has it acknowledged and deduplicated. "acknowledged" waits for each.
+Operation = Literal["receive", "publish", "loop", "acknowledged", "call", "serve", "subscribe"]
 
 
 @dataclass(frozen=True)
@@ -50,8 +51,9 @@ ROWS = [
     Row("kept event, 256 in flight", "receive", 256, keep=True),
     Row("event of 10 KB, 32 in flight", "receive", 32, "large"),
     Row("event of 1 MB, 2 in flight", "receive", 2, "bytes"),
-    Row("default `publish` in a loop", "publish", 256),
-    Row("the same with `acknowledge: false`", "send", 256),
+    Row("loop with acknowledgements", "loop", 256),
+    Row("loop without acknowledgements", "publish", 256),
+    Row("acknowledged publication, one at a time", "acknowledged", 1),
     Row("acknowledged publication, 64 in flight", "acknowledged", 64),
     Row("acknowledged publication of 1 MB", "acknowledged", 1, "bytes"),
     Row("call, 64 in flight", "call", 64),
@@ -72,4 +74,5 @@ def supports(library: str, row: Row) -> bool:
     if library == "centrifuge":
         # It acknowledges every publication, and has no calls between clients.
         return row.operation in ("receive", "acknowledged", "subscribe")
-    return not row.keep or library in ("kleeblatt", "nats")
+    needs_store = row.keep or row.operation == "loop"
+    return not needs_store or library in ("kleeblatt", "nats")

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/centrifugal/centrifuge-go"
@@ -18,24 +20,28 @@ const timeout = time.Minute
 // A connection is for values of one type. Handlers get decoded values. An operation is nil if the
 // library does not support it.
 type connection[T any] struct {
-	subscribe                   func(topic string, keep bool, take func(T))
-	publish, send, acknowledged func(topic string, value T)
-	flush                       func() // a cheaper round trip than an acknowledged publication
-	call                        func(name string, value T) T
-	register                    func(name string)
-	close                       func()
+	subscribe             func(topic string, keep bool, take func(T))
+	publish, acknowledged func(topic string, value T)
+	loop                  func(topic string, value T, count int) // returns when all events are acknowledged
+	flush                 func()                                 // a cheaper round trip than an acknowledged publication
+	call                  func(name string, value T) T
+	register              func(name string)
+	close                 func()
 }
 
 func openKleeblatt[T any](s *settings) connection[T] {
 	ctx := context.Background()
-	c := must(client.Dial(ctx, []string{"ws://" + s.address("kleeblatt") + "/ws"}, nil))
-	noWait := &client.PublishOptions{NoWait: true}
+	var options client.Options
+	if isBytes[T]() {
+		options.Serializer = client.MsgPack
+	}
+	c := must(client.Dial(ctx, []string{"ws://" + s.address("kleeblatt") + "/ws"}, &options))
+	unacknowledged := &client.PublishOptions{NoWait: true, NoOnce: true}
 
 	first := func(values client.Values) (value T) {
 		check(values.Decode(&value))
 		return value
 	}
-	publish := func(topic string, value T) { check(c.Publish(ctx, topic, nil, value)) }
 	echo := func(_ context.Context, call *client.Invocation) (any, error) { return first(call.Values), nil }
 
 	return connection[T]{
@@ -43,9 +49,13 @@ func openKleeblatt[T any](s *settings) connection[T] {
 			options := &client.SubscribeOptions{NoKeep: !keep}
 			must(c.Subscribe(ctx, topic, options, func(e *client.Event) { take(first(e.Values)) }))
 		},
-		publish:      publish,
-		send:         func(topic string, value T) { check(c.Publish(ctx, topic, noWait, value)) },
-		acknowledged: publish,
+		publish: func(topic string, value T) { check(c.Publish(ctx, topic, unacknowledged, value)) },
+		loop: func(topic string, value T, count int) {
+			for i := range count {
+				check(c.Publish(ctx, topic, &client.PublishOptions{NoWait: i < count-1}, value))
+			}
+		},
+		acknowledged: func(topic string, value T) { check(c.Publish(ctx, topic, nil, value)) },
 		call:         func(name string, value T) T { return first(must(c.Call(ctx, name, nil, value))) },
 		register:     func(name string) { must(c.Register(ctx, name, nil, echo)) },
 		close:        func() { c.Close() },
@@ -55,7 +65,15 @@ func openKleeblatt[T any](s *settings) connection[T] {
 func openNats[T any](s *settings) connection[T] {
 	ctx := context.Background()
 	c := must(nats.Connect("nats://"+s.address("nats"), nats.Timeout(timeout)))
-	streams := must(jetstream.New(c, jetstream.WithDefaultTimeout(timeout)))
+	onRefusal := jetstream.WithPublishAsyncErrHandler(
+		func(_ jetstream.JetStream, _ *nats.Msg, err error) { check(err) },
+	)
+	streams := must(jetstream.New(c, jetstream.WithDefaultTimeout(timeout), onRefusal))
+
+	var messageNumber atomic.Int64
+	uniqueID := func(topic string) jetstream.PublishOpt {
+		return jetstream.WithMsgID(topic + strconv.FormatInt(messageNumber.Add(1), 10))
+	}
 
 	subscribe := func(topic string, keep bool, take func(T)) {
 		if !keep {
@@ -71,11 +89,16 @@ func openNats[T any](s *settings) connection[T] {
 	flush := func() { check(c.FlushTimeout(timeout)) }
 
 	return connection[T]{
-		subscribe:    subscribe,
-		publish:      publish,
-		send:         publish,
+		subscribe: subscribe,
+		publish:   publish,
+		loop: func(topic string, value T, count int) {
+			for range count {
+				must(streams.PublishAsync(topic, encode(value), uniqueID(topic)))
+			}
+			<-streams.PublishAsyncComplete()
+		},
 		flush:        flush,
-		acknowledged: func(topic string, value T) { must(streams.Publish(ctx, topic, encode(value))) },
+		acknowledged: func(topic string, value T) { must(streams.Publish(ctx, topic, encode(value), uniqueID(topic))) },
 		call: func(name string, value T) T {
 			return decode[T](must(c.Request(name, encode(value), timeout)).Data)
 		},
@@ -89,7 +112,7 @@ func openNats[T any](s *settings) connection[T] {
 
 func openCentrifuge[T any](s *settings) connection[T] {
 	newClient := centrifuge.NewJsonClient
-	if _, isBytes := any(new(T)).(*[]byte); isBytes {
+	if isBytes[T]() {
 		newClient = centrifuge.NewProtobufClient
 	}
 	config := centrifuge.Config{ReadTimeout: timeout, WriteTimeout: timeout, MaxServerPingDelay: time.Hour}
@@ -124,6 +147,12 @@ type signal struct {
 func newSignal() *signal { return &signal{raised: make(chan struct{})} }
 
 func (s *signal) raise() { s.once.Do(func() { close(s.raised) }) }
+
+// isBytes reports whether the payload is binary. Each library then uses its binary format.
+func isBytes[T any]() bool {
+	_, ok := any(new(T)).(*[]byte)
+	return ok
+}
 
 // encode returns bytes as they are, and other values as JSON.
 func encode[T any](value T) []byte {

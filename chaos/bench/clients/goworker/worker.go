@@ -48,9 +48,11 @@ func (w *worker[T]) execute(c command) {
 	case "close":
 		w.spare.close()
 	case "publish":
-		w.publishInLoop(conn, conn.publish, c)
-	case "send":
-		w.publishInLoop(conn, conn.send, c)
+		w.publishInLoop(conn, c)
+	case "loop":
+		for range c.Count / c.Window {
+			conn.loop(c.Name, w.value, c.Window)
+		}
 	case "acknowledged":
 		concurrently(c.Window, func(int) {
 			for range c.Count / c.Window {
@@ -80,16 +82,16 @@ func (w *worker[T]) subscribeAll(conn connection[T], c command) {
 }
 
 // publishInLoop ends each window with a round trip.
-func (w *worker[T]) publishInLoop(conn connection[T], publish func(string, T), c command) {
+func (w *worker[T]) publishInLoop(conn connection[T], c command) {
 	for range c.Count / c.Window {
 		for range c.Window - 1 {
-			publish(c.Name, w.value)
+			conn.publish(c.Name, w.value)
 		}
 
 		if conn.flush == nil {
 			conn.acknowledged(c.Name, w.value)
 		} else {
-			publish(c.Name, w.value)
+			conn.publish(c.Name, w.value)
 			conn.flush()
 		}
 	}
