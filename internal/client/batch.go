@@ -105,7 +105,11 @@ func (w *batchWriter) lockIfBelow(limit int64) bool {
 func (w *batchWriter) add(message []byte) (err error) {
 	if len(w.frames) >= maxBatchBytes {
 		w.fullBatches = append(w.fullBatches, w.frames)
-		w.frames = nil
+		w.frames = w.spare
+		w.spare = nil
+		if w.frames == nil && len(message) < maxBatchBytes { // this batch is likely to fill too
+			w.frames = make([]byte, 0, maxBatchBytes+len(message))
+		}
 	}
 
 	if len(message) > maxBatchBytes && cap(w.frames)-len(w.frames) < len(message) {

@@ -17,8 +17,9 @@
 // runs the event handlers one at a time in the order of arrival, across reconnects too
 // (dispatch.go). So a handler may call the client, but one that never returns blocks the events
 // behind it. backlog.go has the one rule by which a reader waits for slow handlers.
-// Invocation handlers run concurrently, on goroutines that are reused (goroutine_pool.go), unless
-// [RegisterOptions].Inline is set. No goroutine outlives [Client.Close], except one that runs a
+// Invocation handlers run concurrently, unless [RegisterOptions].Inline is set. A goroutine whose
+// handler has returned takes the next invocation (goroutine_pool.go).
+// No goroutine outlives [Client.Close], except one that runs a
 // [Config].GetCredentials function which ignores its context.
 //
 // Client.mu is never held during I/O or a callback. Requests that are decided under it go through

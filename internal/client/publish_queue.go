@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client/resume"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
@@ -306,8 +308,11 @@ func (s *session) onPublishResponse(pub *publication, m *codec.Message, err erro
 	var published Published
 	var receipt string
 	if err == nil {
-		published = Published{ID: m.ID, NotRecorded: codec.NotRecordedFromDetails(s.serializer, m.Dict)}
+		published.ID = m.ID
 		receipt = codec.ReceiptFromDetails(s.serializer, m.Dict)
+	}
+	if err == nil && bytes.Contains(m.Dict, []byte(wamp.DetailNotRecorded)) { // saves a second pass
+		published.NotRecorded = codec.NotRecordedFromDetails(s.serializer, m.Dict)
 	}
 
 	c := s.client

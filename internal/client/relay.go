@@ -475,7 +475,7 @@ func (r *Relay) Unregister(reg *Registration) {
 func (s *session) relayInvocation(to RelayedCallee, m *codec.Message) {
 	inv := &Invocation{session: s, requestID: m.Request}
 	inv.cancel = func(cause error) {
-		if cause == ErrLost {
+		if cause != nil && s.hasEnded() {
 			to.OnInterrupt(inv, wamp.CancelKillNoWait)
 		} else if cause != nil {
 			to.OnInterrupt(inv, inv.interruptMode)

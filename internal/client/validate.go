@@ -28,6 +28,17 @@ func validateRequest(s wamp.Serializer, build requestBuilder) error {
 	return InvalidRequest(c.parser.Parse(s, c.encoded, &c.message))
 }
 
+// isOrdinaryURI reports whether the parser is certain to accept a URI, so that a request without
+// options needs no validation.
+func isOrdinaryURI(uri string) bool {
+	for _, b := range []byte(uri) {
+		if b <= ' ' || b > '~' {
+			return false
+		}
+	}
+	return uri != "" && len(uri) <= wamp.MaxURIBytes
+}
+
 // invalidRequestError has the text of its cause, and also matches ErrInvalidRequest.
 type invalidRequestError struct{ error }
 
