@@ -173,5 +173,6 @@
 // # Implementation
 //
 // This package wraps internal/client and exposes none of its types. It also imports internal/auth,
-// for the authentication methods, and internal/wamp.
+// for the authentication methods, and internal/wamp. It converts plain types with goccy/go-json
+// (json.go).
 package client

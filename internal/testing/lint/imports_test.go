@@ -63,6 +63,7 @@ var thirdParties = map[string][]string{
 	"github.com/gobwas/httphead":    {"transport"}, // the type of an extension in gobwas/ws
 	"github.com/klauspost/compress": {"internal/base/deflate", "transport/js"},
 	"github.com/quic-go/quic-go":    {"transport", "internal/client", "chaos/bench/capacity"},
+	"github.com/goccy/go-json":      {"transport/client"},
 	"github.com/goccy/go-yaml": {
 		"internal/node/config", "internal/node/crossbar", "internal/node/plugin", "internal/testing/systems",
 	},
