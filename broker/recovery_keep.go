@@ -155,9 +155,15 @@ func (b *Broker) completeSubscribe(q *session.WaitingRequest, id uint64, barrier
 
 	r := b.storeReaderOf(q.Slot)
 	isEarly := r != nil && r.IsEarly(id)
-	if q.WantsKeep && (!b.isKept(q.Slot, id) || isEarly) && (x == nil || r != nil) {
+	becomesKept := q.WantsKeep && (!b.isKept(q.Slot, id) || isEarly)
+	precedesResume := x != nil && r == nil
+	if becomesKept && (!precedesResume || b.joinOverlap(x)) {
+		start := keptStart{WaitingRequest: *q, subscriptionID: id, barrierMillis: barrier}
+		if precedesResume {
+			start.movingSession = x
+		}
 		b.eventRecovery.keptSubscriptions.addKeepRef(id)
-		b.eventRecovery.keptStarts.add(keptStart{WaitingRequest: *q, subscriptionID: id, barrierMillis: barrier})
+		b.eventRecovery.keptStarts.add(start)
 		return
 	}
 

@@ -39,6 +39,7 @@ type keptStart struct {
 	confirmationTicket wire.ConfirmationSerial
 	deadline           int64
 	early              earlyState
+	movingSession      *resumableSession // set if the SUBSCRIBE is part of a planned move
 }
 
 func (s *keptStart) subscriptionIDs(yield func(uint64) bool) {
@@ -260,6 +261,13 @@ func (k *keptStarts) start(r *eventstore.SessionReader, starts []keptStart) {
 		b.eventRecovery.keptSubscriptions.removeKeepRef(s.subscriptionID)
 		if b.subscribers.Count(s.subscriptionID) == 0 {
 			b.releaseSubscription(s.subscriptionID)
+		}
+	}
+
+	// This comes last, because it may give the session its reader.
+	for i := range starts {
+		if s := &starts[i]; s.movingSession != nil {
+			b.leaveOverlapWait(s.Slot, s.movingSession, s.confirmationTicket)
 		}
 	}
 }

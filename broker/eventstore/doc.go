@@ -15,7 +15,10 @@
 // other zones if possible (replicas.go). A Reader tracks how far one session has read each source.
 // For each source, the Reader is either live and gets the frames as they arrive, or it has a cursor
 // and fetches pages (batches of buffered events) until it reaches the source's head (its latest
-// number). Subscribing, resuming and recovering lost frames all use this one operation.
+// number). Subscribing, resuming and recovering lost frames all use this one operation. A cursor
+// holds the live events that arrive meanwhile (backlog.go), so that a reader needs the replay
+// buffers only for events that an ordinary subscription would miss. In a planned move, there are
+// none (overlap.go).
 //
 //	            source worker                            subscriber's worker
 //	PUBLISH ──▶ log ──── live frames, heads, pages ────▶ feed ──▶ Reader ──▶ EVENT, position, gaps
@@ -38,14 +41,15 @@
 //
 // 1. A reader passes each number of a source once, in ascending order.
 //
-// A reader with a cursor ignores live frames, and a live reader has no fetch, so only the two
+// A reader with a cursor delivers no live frames, and a live reader has no fetch, so only the two
 // transitions need an argument. A page travels in the source's own link lane, and therefore arrives
 // after every frame up to its head and before all later ones. A reader becomes live only if it has
 // read to that head and no later frame has arrived (applyFetchResponse). In the other direction,
 // any code that drops a numbered frame must announce that before the next frame arrives, through
 // Node.Resets or msgLiveEventsDropped. Every live reader then gets a cursor at the last number that
 // did arrive (interruptLiveDelivery). Readers apply that change lazily, but always before they use
-// their cursors (changes.go).
+// their cursors (changes.go). A page from a backlog ends at the last frame that has arrived, and a
+// backlog is discarded when frames are lost.
 //
 // Checks: "no duplicates", "no reorderings", TestSourceResumesBeforeAllReadersHaveACursor.
 //
@@ -175,7 +179,8 @@
 //   - Meta events are only delivered live. So are the testaments of a lost node that no survivor
 //     publishes (internal/cluster/testaments.go).
 //   - A volatile publication has a number but no record (wire.FlagVolatile). A reader gets it in
-//     its source's order while it is live for that source, and passes it silently with a cursor.
+//     its source's order while it is live for that source or in a planned move, and otherwise
+//     passes it silently.
 //
 // # Duplicates and order
 //

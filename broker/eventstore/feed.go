@@ -31,6 +31,7 @@ type sourceFeed struct {
 	receivedUpTo      uint64 // the highest publication number that has arrived from the source
 	sourceHasShutDown bool   // the source has shut down gracefully, and receivedUpTo is final
 	liveInterruptions uint32 // how often live delivery has ended because frames were lost
+	frameLosses       uint32 // the same, without the end of a source that has shut down
 	earlierProgress   progressSamples
 
 	// confirmedFetchSerial is the serial number of the last fetch that the source has responded to,
@@ -45,6 +46,7 @@ type sourceFeed struct {
 	lastStartingAt      int64
 
 	queuedCursors  []*sourceCursor // the cursors that wait for the next fetch
+	backlogCursors []*sourceCursor // the cursors that wait for a page from their backlogs
 	delayedCursors []*sourceCursor // the cursors that are queued for a fetch again at the time retryAt
 	// the cursors that wait until the source is reachable, or until its replicas have been queried
 	// again
@@ -207,6 +209,9 @@ func (s *Store) removeSourceNode(o *sourceNode) {
 func (s *Store) interruptLiveDelivery(f *sourceFeed) {
 	f.confirmedFetchSerial = 0
 	f.liveInterruptions++
+	if !f.sourceHasShutDown {
+		f.frameLosses++
+	}
 	s.abortFetch(f)
 	s.scheduleFeed(f)
 

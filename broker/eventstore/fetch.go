@@ -23,11 +23,18 @@ type fetchRequest struct {
 
 // enqueueCursor schedules a fetch for a cursor, unless one is scheduled.
 func (s *Store) enqueueCursor(c *sourceCursor) {
-	if !c.isQueued && c.sourceFeed != nil {
-		c.isQueued = true
-		c.sourceFeed.queuedCursors = append(c.sourceFeed.queuedCursors, c)
-		s.scheduleFeed(c.sourceFeed)
+	f := c.sourceFeed
+	if c.isQueued || f == nil {
+		return
 	}
+
+	c.isQueued = true
+	if c.readsBacklog() {
+		f.backlogCursors = append(f.backlogCursors, c)
+	} else {
+		f.queuedCursors = append(f.queuedCursors, c)
+	}
+	s.scheduleFeed(f)
 }
 
 // delayFetch schedules a fetch for a cursor that cannot make progress now.
@@ -93,6 +100,7 @@ func (s *Store) sendNextFetch(f *sourceFeed, budget PositionBudget) (wakeAt int6
 	if q := f.fetchInFlight; q != nil && q.response != nil {
 		s.applyPageSlice(f, q.response, budget)
 	}
+	s.serveBacklogs(f, budget)
 
 	switch {
 	case f.lastFetchRefused:
@@ -127,6 +135,8 @@ func (s *Store) takeCursorsForFetch(f *sourceFeed, want func(*sourceCursor) bool
 		switch {
 		case c.isRemoved || c.sourceFullyRead:
 			continue
+		case c.readsBacklog():
+			s.enqueueCursor(c)
 		case want != nil && !want(c):
 			continue
 		case s.host.IsCongested(c.reader):
@@ -293,8 +303,13 @@ func (s *Store) applyPageSlice(f *sourceFeed, p *fetchResponsePage, budget Posit
 			continue
 		case c.recall.isActive:
 			c.reader.recallSequences(c, p, result)
+		case c.readsBacklog():
+			c.applyBacklogPage()
 		case requested.adaptResult(c, p, result, fromSource):
-			c.reader.applyFetchResponse(c, p, result, fromSource)
+			c.reader.applyFetchResponse(c, c.fillFromBacklog(p, result, fromSource), result, fromSource)
+			if fromSource {
+				c.confirmBacklog()
+			}
 		default:
 			s.enqueueCursor(c)
 		}

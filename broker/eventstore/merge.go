@@ -119,11 +119,7 @@ func (in *mergeInput) holdLiveEvent(f *wire.Frame) {
 	}
 
 	if o.held == nil {
-		o.held = &heldEvent{pageRecord: pageRecord{
-			timedPublicationNumber: timedPublicationNumber{o.publicationNumber, s.now},
-			frame:                  wire.AppendFrame(nil, f),
-			publishedAt:            eventTime{nanos: s.now - o.sourceFeed.node.clock.transitTime()},
-		}}
+		o.held = &heldEvent{pageRecord: s.copyLiveEvent(f)}
 	}
 	in.hold(o.held)
 	in.readUpToNumber = o.publicationNumber

@@ -56,8 +56,14 @@ func (in *mergeInput) releaseFirstEvent() {
 	}
 }
 
-// checkHeldBytes returns an error if memory is charged although no merge is left.
+// checkHeldBytes returns an error if memory is charged although no merge or backlog is left.
 func (s *Store) checkHeldBytes() error {
+	hasCursors := func(r *SessionReader) bool { return len(r.cursors) > 0 }
+	mayHaveBacklogs := s.sessionReaders.overlapCount > 0 || slices.ContainsFunc(s.sessionReaders.all, hasCursors)
+	if s.stats.BacklogBytes != 0 && !mayHaveBacklogs {
+		return fmt.Errorf("backlogs that have ended still hold %d bytes", s.stats.BacklogBytes)
+	}
+
 	isMerging := func(r *SessionReader) bool { return r.merge != nil }
 	if s.stats.HeldBytes != 0 && !slices.ContainsFunc(s.sessionReaders.all, isMerging) {
 		return fmt.Errorf("merges that have ended still hold %d bytes", s.stats.HeldBytes)

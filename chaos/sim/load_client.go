@@ -217,6 +217,8 @@ func (c *loadClient) runSubscriber() {
 			})
 		case resume.Subscribe:
 			c.subscribeKept(x, action.Key)
+		case resume.FlushPrevious:
+			c.flushPrevious(x, c.sessions[action.Previous], action.TimerDelay)
 		case resume.CallResume:
 			c.world.logf("%s resumes on %s", c.name, x.conn.site.name)
 			x.call(resume.Procedure, action.Request.Payload(x.conn.serializer), func(m *codec.Message) {
@@ -226,6 +228,21 @@ func (c *loadClient) runSubscriber() {
 			c.onRecovered(x)
 		}
 	}
+}
+
+func (c *loadClient) flushPrevious(x, previous *loadSession, timeout time.Duration) {
+	c.world.scheduleAfter(timeout, func() {
+		x.resumeState.OnPreviousFlushed()
+		c.runSubscriber()
+	})
+
+	_, incoming := codec.AppendPayload(
+		nil,
+		previous.conn.serializer,
+		[]any{},
+		codec.Dict{{Key: "incoming", Value: true}},
+	)
+	previous.call(wamp.ProcedureFlush, incoming, func(*codec.Message) { x.resumeState.OnPreviousFlushed() })
 }
 
 func (c *loadClient) subscribeKept(x *loadSession, topic string) {

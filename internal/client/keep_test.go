@@ -160,8 +160,10 @@ func TestKeepSwitchesAtResumeInADrain(t *testing.T) {
 		last := next.expect(subscribeU)
 		next.grant(positions, positionID)
 		next.grant(first, 10)
-		p.events(10, 1)
 		next.grant(last, 11)
+		flush := p.expect(`[48,#,{},"kleeblatt.session.flush",[],{"incoming":true}]`)
+		p.events(10, 1)
+		p.send(`[50,%d,{}]`, flush)
 		call := next.expect(resumeCall(`["p1",[[10,1]],[10,11]],{"was":[1]}`))
 		p.events(10, 2, 3, 4)
 		next.events(10, 2, 3)
@@ -172,6 +174,22 @@ func TestKeepSwitchesAtResumeInADrain(t *testing.T) {
 			t.Errorf("after the drain, the notice is %+v, want 2 replayed events and no gaps", n)
 		}
 		p.expect(`[6,…`)
+	})
+}
+
+func TestDrainResumesIfTheOldNodeDoesNotFlush(t *testing.T) {
+	play(t, Config{MoveOnDrain: true}, newRouter, func(_ *scene, p *mockNode) {
+		p.keepTwo()
+		next := p.drain(newRouter)
+		positions := next.expect(subscribePositions)
+		first := next.expect(subscribeT)
+		last := next.expect(subscribeU)
+
+		next.grant(positions, positionID)
+		next.grant(first, 10)
+		next.grant(last, 11)
+
+		next.expect(resumeCall(`["p1",[],[10,11]],{"was":[1]}`))
 	})
 }
 

@@ -80,6 +80,10 @@ const (
 	// [Session.OnSubscribeRetry] or [Subscriber.Remove]. If the router has never granted Key, add
 	// x_early, and report a response with that detail to [Session.OnEarlySubscribed].
 	Subscribe
+	// FlushPrevious: call kleeblatt.session.flush with incoming: true on Action.Previous, which is
+	// still open. Call [Session.OnPreviousFlushed] after the response, when that session ends, or
+	// after Action.TimerDelay.
+	FlushPrevious
 	// CallResume: call [Procedure] with Request. Report the response to [Session.OnResumed] or
 	// [Session.OnResumeFailed].
 	CallResume
@@ -100,6 +104,7 @@ const (
 type Action[K comparable] struct {
 	Kind       ActionKind
 	Session    *Session[K]
+	Previous   *Session[K]
 	Key        K
 	Request    *Request
 	TimerDelay time.Duration

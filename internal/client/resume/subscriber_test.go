@@ -37,6 +37,8 @@ func describe(a Action[string]) string {
 		return "no positions"
 	case Subscribe:
 		return "subscribe " + a.Key
+	case FlushPrevious:
+		return fmt.Sprint("flush session ", a.Previous.ID)
 	case CallResume:
 		return "resume " + string(a.Request.Payload(wamp.JSON).Raw)
 	case SetTimer:
@@ -105,11 +107,13 @@ func TestPlannedMoveSwitchesAtTheResumeCall(t *testing.T) {
 	s := c.StartSession(2, true)
 	c.expect("positions; subscribe a; subscribe b")
 	s.OnSubscribed("a", 10)
+	s.OnSubscribed("b", 11)
+	c.expect("flush session 1")
 	old.OnPositionEvent("p2", nil)
 	if !old.AcceptEvent(10, 100, false) || s.AcceptEvent(10, 101, false) {
 		t.Error("only the old session delivers before resume")
 	}
-	s.OnSubscribed("b", 11)
+	s.OnPreviousFlushed()
 	c.expect(`resume ["p2",[[10,100]],[10,11]],{"was":[1]}`)
 	if old.AcceptEvent(10, 101, false) || !s.AcceptEvent(10, 101, false) {
 		t.Error("only the new session delivers after resume")

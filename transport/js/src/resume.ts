@@ -11,6 +11,8 @@ export interface ResumeResult {
 }
 
 const maxEarlierSessions = 16;
+/** How long the resume of a planned move waits for the old connection's last events. */
+const maxFlushWait = 3000;
 
 /**
  * The position from which the router resumes the kept topics. The router replays, orders and
@@ -78,6 +80,11 @@ export class Resumer {
       ? connection.watch("kleeblatt.session.on_position", onposition, {x_keep: true})
       : 0;
     const canResume = subscribed ? await subscribed.then(() => watching) : watching;
+    // In a planned move, the new node holds the events since SUBSCRIBED, and the old one delivers the earlier ones.
+    const previous = this.#tracked;
+    if (subscribed && canResume && connection.current && this.#position && previous && !previous.closeReason) {
+      await Promise.race([previous.catchUp(), connection.timers.sleep(maxFlushWait)]);
+    }
     if (!connection.current) return undefined;
 
     const call = () => this.#callResume(connection, topics);

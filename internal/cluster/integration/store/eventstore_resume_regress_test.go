@@ -410,8 +410,7 @@ func TestSubscriptionThatThePositionLacksGetsNoDuplicates(t *testing.T) {
 	}
 }
 
-// A new subscription makes the session read all its subscriptions from the replay buffers until the
-// source has confirmed it.
+// A resumed session reads all its subscriptions from the replay buffers until the source responds.
 func TestLossOfAnEstablishedSubscriptionIsAnEvictionWhileAnotherOneStarts(t *testing.T) {
 	t.Parallel()
 	w := newReplayBudgetWorld(t, budgetForFiveEvents, 1, "a", "b")
@@ -419,6 +418,7 @@ func TestLossOfAnEstablishedSubscriptionIsAnEvictionWhileAnotherOneStarts(t *tes
 	pub := w.session("a", 0)
 	pub.publish("t", 1)
 	w.Hold("b", "a")
+	sub.connect("b")
 	sub.subscribe("u", true)
 	for n := 2; n <= 8; n++ { // more than the budget
 		pub.emit("t", n, 200<<10)
