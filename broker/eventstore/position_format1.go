@@ -160,16 +160,16 @@ func (f travelingFloor) asSequence() listedSequence {
 	return x
 }
 
-func (x listedSequence) asFloor() travelingFloor {
+func (s listedSequence) asFloor() travelingFloor {
 	f := floor{
-		id:          x.id,
-		after:       x.skippedUpTo >> floorFlagBits,
-		upTo:        x.highestDeliveredSeq,
-		eventAt:     x.lastUsedAt,
-		isInherited: x.skippedUpTo&floorFlagInherited != 0,
-		reportsLoss: x.skippedUpTo&floorFlagReportsLoss != 0,
+		id:          s.id,
+		after:       s.skippedUpTo >> floorFlagBits,
+		upTo:        s.highestDeliveredSeq,
+		eventAt:     s.lastUsedAt,
+		isInherited: s.skippedUpTo&floorFlagInherited != 0,
+		reportsLoss: s.skippedUpTo&floorFlagReportsLoss != 0,
 	}
-	return travelingFloor{f, x.skippedAfter &^ floorMarker}
+	return travelingFloor{f, s.skippedAfter &^ floorMarker}
 }
 
 // skippedRangeID returns the id of a sequence's i-th range.

@@ -173,6 +173,7 @@ func TestReleaseJoinsPagesWithPositionsInParts(t *testing.T) {
 	current, previous := c.Nodes[0], c.Nodes[1]
 	previous.Program = e2e.LastRelease.Program
 	current.Start()
+	c.AwaitMesh()
 
 	page := &movingPage{acceptsParts: true}
 	page.resumeOn(current)
