@@ -1,9 +1,47 @@
 package eventstore
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 )
+
+func TestFormatsHoldTheSameData(t *testing.T) {
+	c := newPartsClient(t)
+	r := c.reader
+	c.subscribeToMany(3)
+	r.useSequence(1, func(x *onceSequenceState) {
+		x.highestDeliveredSeq = 9
+		r.recordSkipped(x, skippedRange{2, 3, 4})
+	})
+	c.store.floors.RecordPast(c.now, r.subscriber(1), r, pastOfSequences(2))
+	r.receivedEvents.add(1, 2, c.now-second)
+	cursor := r.newCursor(c.store.feedOf(c.store.Source()), 10)
+	cursor.skipUpTo = map[uint64]uint64{1: 20}
+	cursor.earlyUpTo = map[uint64]uint64{2: 30}
+
+	r.sendPosition()
+	current := c.parse()
+	r.acceptsParts = false
+	r.sendPosition()
+	previous := c.parse()
+
+	if !reflect.DeepEqual(current, previous) {
+		t.Errorf("format 2 gives\n%+v\nand format 1 gives\n%+v", current, previous)
+	}
+	for name, count := range map[string]int{
+		"skipped ranges": len(current.onceSequences[0].skippedRanges),
+		"floors":         len(current.floors),
+		"seen events":    len(current.seenEvents),
+		"order markers":  len(current.orderMarkers),
+		"skipUpTo":       len(current.cursors[0].skipUpTo),
+		"earlyUpTo":      len(current.cursors[0].earlyUpTo),
+	} {
+		if count == 0 {
+			t.Errorf("the position has no %s", name)
+		}
+	}
+}
 
 // Such a room's positions accompany fewer events, so their share of the traffic does not grow.
 func TestPositionBytesPerEventInALargeRoom(t *testing.T) {
