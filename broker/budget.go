@@ -15,23 +15,18 @@ func (s subscription) keptTableBytes() int {
 	return route.KeptSubscriptionCost(s.realm.Name, s.match, s.topic)
 }
 
-// TableBytesOf returns the estimated memory of a session's entries in the routing tables, in three
-// parts. The first covers the subscriptions and registrations that end with the session. The others
-// cover the kept subscriptions and the presence memberships, which outlive the session.
-func (b *Broker) TableBytesOf(slot uint32) (plain, kept, memberships int) {
+// TableBytesOf returns the estimated memory of a session's subscriptions in the routing tables, and
+// that of its presence memberships, which outlive the session.
+func (b *Broker) TableBytesOf(slot uint32) (subscriptions, memberships int) {
 	b.subscribers.EachHeld(Slot(slot), func(id uint64) bool {
-		if b.isKept(slot, id) {
-			kept += b.subscriptionsByID.get(id).tableBytes()
-		} else {
-			plain += b.subscriptionsByID.get(id).tableBytes()
-		}
+		subscriptions += b.subscriptionsByID.get(id).tableBytes()
 		return true
 	})
 
 	for _, m := range b.presence.bySlot[slot] {
 		memberships += m.chargedTableBytes
 	}
-	return plain, kept, memberships
+	return subscriptions, memberships
 }
 
 // subscriptionFitsTableBudget reports whether the memory budget of the tables has space for a
@@ -73,18 +68,6 @@ func (b *Broker) UpdateSubscriberMemoryCharge(slot uint32) {
 		b.core.Config.Realms.ChargeTables(b.core.Sessions.BySlot[slot].Realm,
 			(n-b.chargedSubscriberCount)*bytesPerSubscriber)
 		b.chargedSubscriberCount = n
-	}
-}
-
-// releaseSubscriptionCharge deducts an ended subscription from the table memory that is charged to
-// its session. There is one exception: if the subscription is kept and the budget is nearly
-// exhausted, the charge remains, because a kept subscription stays in the tables for
-// eventstore.SubscriptionKeepDuration.
-func (b *Broker) releaseSubscriptionCharge(slot uint32, id uint64) {
-	if !b.isKept(slot, id) ||
-		!b.core.Config.Realms.Tables.NeedsReserve(b.subscriptionsByID.get(id).tableBytes()+
-			b.subscriptionsByID.get(id).keptTableBytes()) {
-		b.core.ResourceUsage.TableMemory.Add(slot, -b.subscriptionsByID.get(id).tableBytes())
 	}
 }
 

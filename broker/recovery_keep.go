@@ -112,7 +112,7 @@ func (s subscription) eventStoreKey() uint64 {
 func (b *Broker) removeSubscriber(slot uint32, id uint64) (last, removed bool) {
 	last, removed = b.subscribers.Remove(id, Slot(slot))
 	if removed {
-		b.releaseSubscriptionCharge(slot, id)
+		b.core.ResourceUsage.TableMemory.Add(slot, -b.subscriptionsByID.get(id).tableBytes())
 		b.eventRecovery.keptSubscriptions.unmarkSubscriptionKept(slot, id)
 		b.newestSubscriptions.clearInterval(slot, id, nil)
 		b.UpdateSubscriberMemoryCharge(slot)

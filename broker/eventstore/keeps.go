@@ -21,7 +21,7 @@ const (
 	// resumeGracePeriodOverheadBytes is the additional memory while the subscription is kept
 	// without subscribers.
 	keptSubscriptionOverheadBytes  = 112
-	resumeGracePeriodOverheadBytes = 160
+	resumeGracePeriodOverheadBytes = 176
 	// uriComponentBytes approximates the memory for one URI component of a pattern in Topics. At
 	// most maxURIComponents components are charged.
 	uriComponentBytes = 176
@@ -105,13 +105,14 @@ type resumeGracePeriod struct {
 	// then
 	startedAtPublication timedPublicationNumber
 	endsAt               int64
-	listElement          *list.Element // this period's entry in keptSubscriptions.resumeGracePeriods
+	listElement          *list.Element // its entry in keptSubscriptions.resumeGracePeriods; nil if it has ended
+	realm                *realmGracePeriods
+	bytes                int // the memory of the subscription and the period
 }
 
 // keptSubscriptions tracks which subscriptions a node keeps: those with an x_keep subscriber on any
-// node, and those whose last such subscriber left less than SubscriptionKeepDuration ago. No
-// subscription is dropped earlier to save memory. Instead, all are charged to a budget, and new
-// ones are refused when the budget is exhausted.
+// node, and those whose last such subscriber left less than SubscriptionKeepDuration ago. The
+// former are charged to a budget, and the latter use what is left of it (keeps_unheld.go).
 type keptSubscriptions struct {
 	resumeGrace          int64
 	chargeRealmMemory    func(realm string, bytes int) // see RosterConfig.ChargeMemory
@@ -134,6 +135,7 @@ type keptSubscriptions struct {
 	// expiredUpTo is the highest resumeGracePeriod.startedAtPublication of the periods that have
 	// ended.
 	expiredUpTo timedPublicationNumber
+	unheld      unheldMemory
 }
 
 // add starts to keep a subscription. The parameter next is the point at which the next View takes
@@ -156,11 +158,9 @@ func (k *keptSubscriptions) add(key uint64, element string, next timedPublicatio
 	return x
 }
 
-// remove deletes a kept subscription that has had no subscribers for SubscriptionKeepDuration.
+// remove deletes a kept subscription whose grace period has ended.
 func (k *keptSubscriptions) remove(x *keptSubscription) {
 	s := x.subscription()
-	k.chargeRealmMemory(s.Realm, -s.memoryBytes()-resumeGracePeriodOverheadBytes)
-
 	k.mutableTopics.byKey = k.mutableTopics.byKey.Without(wamp.Exact, wamp.UnsafeString(x.key[:]))
 	k.changedSinceSnapshot = true
 	if s.Match != wamp.Exact {
@@ -199,8 +199,9 @@ func (k *keptSubscriptions) internSubscribers(h subscriberSet) *subscriberSet {
 // expiry of x.
 func (k *keptSubscriptions) setSubscribed(x *keptSubscription, nodes topics.NodeSet, workers topics.WorkerSet) {
 	if l := x.subscribers.resumeGracePeriod; l != nil {
-		k.resumeGracePeriods.Remove(l.listElement) // does nothing if the period has already moved to k.awaitingRemoval
-		k.chargeRealmMemory(x.subscription().Realm, -resumeGracePeriodOverheadBytes)
+		s := x.subscription()
+		k.chargeRealmMemory(s.Realm, s.memoryBytes())
+		k.removeGracePeriod(l)
 	}
 
 	subscribers := k.internSubscribers(subscriberSet{
@@ -224,8 +225,7 @@ func (k *keptSubscriptions) startResumeGracePeriod(x *keptSubscription, next tim
 		endsAt:               next.timeNanos + SubscriptionKeepDuration(k.resumeGrace),
 	}
 
-	l.listElement = k.resumeGracePeriods.PushBack(l)
-	k.chargeRealmMemory(x.subscription().Realm, resumeGracePeriodOverheadBytes)
+	k.addGracePeriod(l)
 	k.setSubscribers(x, &subscriberSet{resumeGracePeriod: l, wasLocal: x.subscribers.wasLocal})
 }
 
@@ -252,19 +252,11 @@ func (k *keptSubscriptions) removeExpired(now int64) (raised bool) {
 		if l.endsAt > now {
 			break
 		}
-
-		k.resumeGracePeriods.Remove(l.listElement)
-		k.expiredUpTo.advanceTo(l.startedAtPublication)
-		l.endsAt = now + min(removalNoticePeriod, k.resumeGrace)
-		k.awaitingRemoval = append(k.awaitingRemoval, l)
+		k.endGracePeriod(l, now)
 	}
 
 	for n := 0; n < maxExpirationsPerTick && len(k.awaitingRemoval) > 0 && k.awaitingRemoval[0].endsAt <= now; n++ {
-		if l := k.awaitingRemoval[0]; l.subscription.subscribers.resumeGracePeriod == l {
-			k.remove(l.subscription)
-		}
-		k.awaitingRemoval[0] = nil
-		k.awaitingRemoval = k.awaitingRemoval[1:]
+		k.removeOldestEnded()
 	}
 
 	if len(k.awaitingRemoval) == 0 {

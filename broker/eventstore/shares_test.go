@@ -69,7 +69,7 @@ func TestQuietTopicsEvictFromAnIdleBusyOne(t *testing.T) {
 	}
 }
 
-// The topics of a crashed node are all kept for the whole time, and charged until they lapse.
+// The topics of a crashed node are all kept for the whole time, if there is memory for them.
 func TestManyAbandonedSubscriptionsDoNotLapseEarly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -89,7 +89,7 @@ func TestManyAbandonedSubscriptionsDoNotLapseEarly(t *testing.T) {
 		r.KeepForNode(second, s.Element(), 1, false)
 	}
 	r.runUntil(SubscriptionKeepDuration(grace))
-	if r.Topics() != topics || charged < topics*keptSubscriptionOverheadBytes {
+	if r.Topics() != topics || charged != realmPinBytes {
 		t.Errorf("%d of %d topics are kept, for %d bytes", r.Topics(), topics, charged)
 	}
 	r.runUntil(second + SubscriptionKeepDuration(grace) + removalNoticePeriod)

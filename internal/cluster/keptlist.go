@@ -19,15 +19,7 @@ func (c *Cluster) LoadKeptList(list []byte) error {
 		return err
 	}
 
-	limit := c.realms.Tables.Limit()
-	for i, s := range subscriptions {
-		// The limit may have been lowered, and returning clients need memory too.
-		if limit > 0 && c.realms.Tables.Used() >= limit/2 {
-			c.log.Warn("the saved kept topics exceed half of limits.tables_total, so some are buffered only when "+
-				"their subscribers have returned: raise that limit", "skipped", len(subscriptions)-i)
-			break
-		}
-
+	for _, s := range subscriptions {
 		if c.realms.Find([]byte(s.Realm)) != nil {
 			c.roster.KeepListed(c.Now(), s)
 		}

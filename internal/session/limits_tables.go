@@ -61,35 +61,23 @@ func (t *TableMemoryTracker) BytesChargedToUser(slot uint32) int {
 }
 
 // StopTracking stops tracking a session, and releases the bytes of the table entries that end with
-// the session. Its presence memberships and kept subscriptions stay charged to its user for as long
-// as they stay in the tables, so that a client cannot get a fresh share of the budget by
-// reconnecting. Timers release those charges later, through
-// TableMemoryTracker.ReleaseExpiredCharge.
-func (t *TableMemoryTracker) StopTracking(
-	slot uint32,
-	released, memberships int,
-	now, keepDuration int64,
-	timers *Timers,
-) {
+// the session. Its presence memberships stay charged to its user for as long as they stay in the
+// tables, so that a client cannot get a fresh share of the budget by reconnecting. A timer releases
+// that charge later, through TableMemoryTracker.ReleaseExpiredCharge.
+func (t *TableMemoryTracker) StopTracking(slot uint32, released int, now int64, timers *Timers) {
 	share := t.bySlot[slot]
 	lingering := min(max(share.bytes-released, 0), math.MaxInt32)
 	t.Add(slot, lingering-share.bytes)
 	delete(t.bySlot, slot)
 
-	linger := func(bytes int, duration int64) {
-		if bytes > 0 && !share.login.Anonymous {
-			timers.Add(Timer{
-				DueAt: now + duration,
-				Kind:  TableChargeExpiryTimer,
-				Key:   uint64(share.login.User),
-				Slot:  uint32(bytes),
-			})
-		}
+	if lingering > 0 && !share.login.Anonymous {
+		timers.Add(Timer{
+			DueAt: now + t.resumeGraceNanos,
+			Kind:  TableChargeExpiryTimer,
+			Key:   uint64(share.login.User),
+			Slot:  uint32(lingering),
+		})
 	}
-
-	memberships = min(memberships, lingering)
-	linger(memberships, t.resumeGraceNanos)
-	linger(lingering-memberships, keepDuration)
 }
 
 // ReleaseExpiredCharge releases a user's charge for the table entries that have outlived one of its

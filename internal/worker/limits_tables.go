@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/route"
 )
@@ -21,9 +20,9 @@ func (w *Worker) mayAddTableEntry(slot uint32, bytes int) bool {
 	s := &w.core.Sessions.BySlot[slot]
 	shares := &w.core.ResourceUsage.TableMemory
 	if !shares.IsTracked(slot) {
-		plain, kept, memberships := w.broker.TableBytesOf(slot)
+		plain, memberships := w.broker.TableBytesOf(slot)
 		plain += w.dealer.TableBytesOf(slot)
-		shares.StartTracking(slot, w.core.LoginOf(s.Realm, s.AuthID, s.AuthSource), plain+kept+memberships)
+		shares.StartTracking(slot, w.core.LoginOf(s.Realm, s.AuthID, s.AuthSource), plain+memberships)
 	}
 
 	pending := w.core.Proposals.BySlot[slot]
@@ -47,10 +46,8 @@ func (w *Worker) mayAddTableEntry(slot uint32, bytes int) bool {
 // called before the session's entries are removed.
 func (w *Worker) stopTrackingTableMemory(slot uint32) {
 	if w.core.ResourceUsage.TableMemory.IsTracked(slot) {
-		plain, _, memberships := w.broker.TableBytesOf(slot)
-		plain += w.dealer.TableBytesOf(slot)
-		keepDuration := eventstore.SubscriptionKeepDuration(w.core.Config.ResumeGraceNanos())
-		w.core.ResourceUsage.TableMemory.StopTracking(slot, plain, memberships, w.core.Now, keepDuration,
-			&w.core.Timers)
+		released, _ := w.broker.TableBytesOf(slot)
+		released += w.dealer.TableBytesOf(slot)
+		w.core.ResourceUsage.TableMemory.StopTracking(slot, released, w.core.Now, &w.core.Timers)
 	}
 }

@@ -287,8 +287,8 @@ var deliveryMutants = []mutant{
 		"a joining node misses a subscriber that leaves",
 	},
 	{
-		"broker/eventstore/keeps.go",
-		"\t\t\tk.remove(l.subscription)\n",
+		"broker/eventstore/keeps_unheld.go",
+		"\t\tk.remove(l.subscription)\n",
 		"",
 		"topics are kept for ever",
 	},

@@ -92,9 +92,8 @@ func checkOrdinaryUse(c *simtest.Tenant, name string) {
 
 // These requests add state that outlives the session.
 var lastingRequests = map[string]string{
-	"memberships":        `[32,1,{"x_presence":{"about":"` + longURI + `"}},"room.%d"]`,
-	"kept subscriptions": fmt.Sprintf(subscribeKept, longURI+".%d"),
-	"retained events":    `[16,1,` + mustRetain + `,"state.%d",["` + longURI + `"]]`,
+	"memberships":     `[32,1,{"x_presence":{"about":"` + longURI + `"}},"room.%d"]`,
+	"retained events": `[16,1,` + mustRetain + `,"state.%d",["` + longURI + `"]]`,
 }
 
 // fillByReconnecting sends four requests in each session, until a session gets nothing.

@@ -151,7 +151,6 @@ var abuses = [][]abuse{{
 	{pool: "limits.tables_total", run: func(s *scene) {
 		s.eve.reconnectUntilRefused(100,
 			`[32,%[1]d,{"x_presence":{"about":"`+filler(900)+`"}},"app.room.SESSION.%[1]d"]`)
-		s.eve.reconnectUntilRefused(100, `[32,%[1]d,{"x_keep":true},"app.`+filler(900)+`.SESSION.%[1]d"]`)
 	}},
 }, {
 	{pool: "limits.compressors", run: abuseCompressors, use: (*tenantUser).checkCompression},
@@ -438,8 +437,25 @@ func abuseClearedHistories(s *scene) {
 	s.eve.reconnectUntilRefused(1000, `[48,%[1]d,{},"kleeblatt.history.clear",["app.chat.SESSION.%[1]d"]]`)
 }
 
+// abuseKeptSubscriptions abandons more subscriptions than the budget holds, and then holds all that
+// it gets.
 func abuseKeptSubscriptions(s *scene) {
-	s.eve.reconnectUntilRefused(1000, `[32,%[1]d,{"x_keep":true},"app.SESSION.%[1]d"]`)
+	const batch = 1000
+	request := func(round int) string {
+		return fmt.Sprintf(`[32,%%[1]d,{"x_keep":true},"app.%s.%d.%%[1]d"]`, filler(900), round)
+	}
+	for round := range 40 {
+		s.eve.login().RequestMany(batch, request(round))
+		s.eve.closeFrom(len(s.eve.conns) - 1)
+	}
+
+	holder := s.eve.login()
+	for round := range 60 {
+		if holder.RequestMany(batch, request(-round-1)) == batch {
+			return
+		}
+	}
+	s.eve.t.Fatal("kept subscriptions are never refused")
 }
 
 // revokeUntilRefused revokes long token ids in fresh sessions, until the node refuses with that
