@@ -245,7 +245,9 @@ func (d *burstDevice) askAuthorizer() {
 func (d *burstDevice) retainRequired() {
 	// The check of this limit counts the retained events of all realms.
 	if d.scene.world.params.maxRetainedEvents == 0 {
-		d.add(wamp.Publish, `{"acknowledge":true,%q:true},"open.state",[1]`, wamp.OptionRetainRequired)
+		// Only a topic's first value waits for the cluster loop.
+		d.add(wamp.Publish, `{"acknowledge":true,%q:true},"open.state.%d.%d",[1]`,
+			wamp.OptionRetainRequired, d.index, len(d.requests))
 	}
 }
 
