@@ -31,7 +31,8 @@
 // (history_schedule.go).
 //
 // The cluster loop decides whether a retained event fits in its budget, and a publication with
-// x_retain_required waits for that decision (retained_required.go). On a node without a peer, the
+// x_retain_required waits for that decision, unless it replaces a value while the limits are far
+// (retained_required.go). On a node without a peer, the
 // acknowledgement of a durable change waits for its commit (recovery_commits.go).
 //
 // # Corrections
@@ -59,8 +60,9 @@
 //
 // A follower whose SUBSCRIBE has created the subscription skips the live events that are older than
 // its retained one (retained_replay.go). The router drops no other event for its version, because a
-// client's handlers share a subscription. Clients with x_corrections get the versions, and take a
-// value that they have had before unless their last one is newer.
+// client's handlers share a subscription. Clients with x_corrections get the versions. With
+// x_stored_value they skip every live event that is older than their value, so the check also
+// covers a stored event that they may have skipped (retained_skipped.go).
 //
 // Fault model: publications may race, clients may reconnect, and nodes may crash or be partitioned.
 // A follower ends with the stored value, except in these cases:

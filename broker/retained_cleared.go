@@ -66,6 +66,13 @@ func (v *retainedValues) isMissing(x *comparison) bool {
 	return v.missingValues.Get(subscriberTopic{x.key, topics.Hash(x.check.topic)})
 }
 
+// markMissing records that a follower has a value that the table lacks.
+func (v *retainedValues) markMissing(k subscriberKey, topic string) {
+	hash := topics.Hash(topic)
+	v.missingValues.Put(subscriberTopic{k, hash}, true)
+	v.missingValues.Put(subscriberTopic{topic: hash}, true)
+}
+
 // onMissing handles the option x_missing of a SUBSCRIBE for the subscription e.
 func (v *retainedValues) onMissing(slot uint32, e *topics.Entry, uris [][]byte) {
 	f := v.followersBySlot[slot][e.ID]
@@ -84,7 +91,7 @@ func (v *retainedValues) onMissing(slot uint32, e *topics.Entry, uris [][]byte) 
 
 		topic := wamp.UnsafeString(uri)
 		x := comparison{entry: e, slot: slot, key: v.keyOf(slot, e.ID), follower: f}
-		v.missingValues.Put(subscriberTopic{x.key, topics.Hash(topic)}, true)
+		v.markMissing(x.key, topic)
 
 		events := f.realm.Retained().Of(topic)
 		if c.latestFor(&x, events) != nil {
@@ -101,13 +108,7 @@ func (v *retainedValues) onMissing(slot uint32, e *topics.Entry, uris [][]byte) 
 // onStoredValueSkipped handles a missing topic that has a value. The client has skipped that value
 // for a newer one, which this node may still get. Otherwise the check sends a correction.
 func (v *retainedValues) onStoredValueSkipped(slot uint32, k subscriberKey, topic string) {
-	// The HTTP bridge lists all values of a client, and skips none.
-	sessions := &v.broker.core.Sessions
-	if sessions.OfBridge.Has(slot) {
-		return
-	}
-
-	if t := v.touch(sessions.BySlot[slot].Realm, topic, false); t != nil {
+	if t := v.touch(v.broker.core.Sessions.BySlot[slot].Realm, topic, false); t != nil {
 		t.setValue(k, lastValue{id: unknownValue.id, isFromUnknownNode: true})
 		v.chargeGrowth(t)
 	}

@@ -41,7 +41,7 @@ type pageWrite struct {
 	endsAt int64 // when it leaves the topic without a value, or 0 for never
 }
 
-// valuePage handles events as the client specification requires, except that it skips no live value.
+// valuePage handles events as the client specification requires.
 type valuePage struct {
 	round  *pageRound
 	client *jsonClient
@@ -215,6 +215,8 @@ func (p *valuePage) onEvent(event []any) {
 	switch {
 	case isOlderThanEarlierSession && isRetained && details[wamp.DetailCorrection] != true:
 		// The node may be behind.
+	case !isRetained && !isRenamed && version > wamp.UnknownVersion && version < p.version:
+		// The page skips an older live value.
 	case details[wamp.DetailCleared] != true:
 		if isOlderThanEarlierSession && isRetained && r.isWinning(uint64(p.publication)) {
 			r.world.reportViolation("%v takes a page back from the value %d of %s, which has won: %v",
@@ -233,6 +235,7 @@ func (p *valuePage) onEvent(event []any) {
 				p.client.conn.process, p.value, r.topic, event)
 		}
 		p.value = 0
+		p.version = version
 		r.world.counters.ValuesCleared++
 	}
 }

@@ -32,15 +32,17 @@ func ParseRetainedEvent(f *wire.Frame, e *topics.RetainedEvent) error {
 }
 
 // VersionDetails returns the details wamp.DetailVersion and wamp.DetailOriginal of a retained
-// publication. original is 0 if the event does not have that detail.
-func (r *Realm) VersionDetails(f *wire.Frame) (version, original uint64) {
+// publication. original is 0 if the event does not have that detail. A testament has the version of
+// the stored event, but at least testamentVersion.
+func (r *Realm) VersionDetails(f *wire.Frame, testamentVersion uint64) (version, original uint64) {
 	switch {
 	case f.Flags&wire.FlagVersioned != 0:
 		version = f.Version
 		original = f.OriginalID
 	case f.Kind == wire.PublishTestament:
+		version = testamentVersion
 		if e := r.Retained().Of(wamp.UnsafeString(f.URI)).Latest(); e != nil {
-			version = e.Clock
+			version = max(version, e.Clock)
 		}
 	default:
 		return wamp.UnknownVersion, 0
