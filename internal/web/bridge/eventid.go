@@ -20,9 +20,9 @@ import (
 //	the join number and, unless that is 0, the member token
 //	the topics, each with its digest, its flags, its history count and the order of its presence state;
 //	    then the digest of that state, unless the order is 0; then the cursor of its retained events, if a flag announces one
-//	in the same form, the valueList of each pattern that has one (kept_values.go)
+//	in the same form, their retained values (eventid_values.go)
 //	the events seen since the position
-//	the two lists of the retainedFilter
+//	a list of events that only release 0.13 uses, and the passed events
 //	a checksum of the user, the preceding fields and the position
 //
 // A topic with retained events has no history, so the version of its value takes the place of the
@@ -65,8 +65,10 @@ type eventID struct {
 	memberToken [memberTokenBytes]byte
 	topics      []topicProgress
 	seen        []topicEvent
-	retained    retainedFilter
-	position    string
+	// passed has the last retained events that have moved a cursor. Their publications may still be
+	// in flight.
+	passed   []topicEvent
+	position string
 }
 
 // topicProgress is what the client has received of a kept topic, apart from its events.
@@ -78,8 +80,7 @@ type topicProgress struct {
 	historyIsStale bool   // a gap has followed that history
 	hasRetained    bool   // the client has all retained events
 	retainedCursor string // until then, it has those up to this topic; see keptTopic.cursorOf
-	valueVersion   uint64 // the version of the client's value of an exact topic; 0 if it has none
-	patternValues  valueList
+	list           valueList
 }
 
 // topicEvent is a publication id together with an index into eventID.topics.
@@ -125,25 +126,15 @@ func (e *eventID) appendBody(dst []byte) []byte {
 		dst = append(dst, e.memberToken[:]...)
 	}
 
-	count := len(e.topics)
-	for i := range e.topics {
-		if e.topics[i].patternValues.exists() {
-			count++
-		}
-	}
-
-	dst = binary.AppendUvarint(dst, uint64(count))
+	valueTopics, hasDetails := e.countValueTopics()
+	dst = binary.AppendUvarint(dst, uint64(len(e.topics)+valueTopics))
 	for i := range e.topics {
 		dst = e.topics[i].appendTo(dst)
 	}
-	for i := range e.topics {
-		if p := &e.topics[i]; p.patternValues.exists() {
-			dst = p.patternValues.appendTo(dst, p.topicDigest)
-		}
-	}
+	dst = e.appendValueTopics(dst, hasDetails)
 
 	dst = appendTopicEvents(dst, e.seen)
-	return appendTopicEvents(appendTopicEvents(dst, e.retained.ahead), e.retained.passed)
+	return appendTopicEvents(appendTopicEvents(dst, nil), e.passed)
 }
 
 func (p *topicProgress) appendTo(dst []byte) []byte {
@@ -159,8 +150,8 @@ func (p *topicProgress) appendTo(dst []byte) []byte {
 	}
 
 	dst = append(binary.BigEndian.AppendUint32(dst, p.topicDigest), flags)
-	if p.valueVersion != 0 {
-		dst = binary.AppendUvarint(dst, min(p.valueVersion+valueVersionOffset, maxEventIDNumber))
+	if p.list.isExact && len(p.list.values) > 0 {
+		dst = binary.AppendUvarint(dst, min(p.list.values[0].version+valueVersionOffset, maxEventIDNumber))
 	} else {
 		dst = binary.AppendUvarint(dst, p.historyCount)
 	}
@@ -209,8 +200,8 @@ func parseEventID(text string, userDigest uint32) (eventID, bool) {
 	id.topics = r.readTopics()
 
 	id.seen = r.readEvents(len(id.topics))
-	id.retained.ahead = r.readEvents(len(id.topics))
-	id.retained.passed = r.readEvents(len(id.topics))
+	r.readEvents(len(id.topics))
+	id.passed = r.readEvents(len(id.topics))
 
 	if r.hasFailed || len(r.unread) > 0 || len(id.topics) == 0 {
 		return eventID{}, false
@@ -244,18 +235,27 @@ func (r *eventIDReader) readNumber(limit uint64) uint64 {
 	return number
 }
 
-// readTopics reads the topics, and the value lists that follow them.
+// readText reads a length, and that many bytes.
+func (r *eventIDReader) readText() []byte {
+	return r.readBytes(int(r.readNumber(uint64(len(r.unread)))))
+}
+
+// readTopics reads the topics, and the values that follow them.
 func (r *eventIDReader) readTopics() (topics []topicProgress) {
-	for range r.readNumber(2 * maxStreamTopics) {
+	for range r.readNumber(maxTopicsInID) {
 		p := r.readTopic()
 		owner := slices.IndexFunc(topics, func(t topicProgress) bool { return t.topicDigest == ^p.topicDigest })
-		if owner < 0 {
-			topics = append(topics, p)
-			continue
-		}
 
-		list, ok := parseValueList(p.retainedCursor)
-		topics[owner].patternValues = list
+		ok := true
+		switch {
+		case p.topicDigest == valueDetailsDigest:
+			ok = parseValueDetails([]byte(p.retainedCursor), topics)
+		case owner >= 0:
+			topics[owner].list = valueList{isOverflown: p.retainedCursor == ""}
+			ok = topics[owner].list.parseVersions([]byte(p.retainedCursor))
+		default:
+			topics = append(topics, p)
+		}
 		r.hasFailed = r.hasFailed || !ok
 	}
 	return topics
@@ -268,7 +268,7 @@ func (r *eventIDReader) readTopic() (p topicProgress) {
 	p.hasRetained = flags&hasRetainedFlag != 0
 
 	if n := r.readNumber(maxEventIDNumber); n > valueVersionOffset {
-		p.valueVersion = n - valueVersionOffset
+		p.list = valueList{isExact: true, values: []listedValue{{value: value{version: n - valueVersionOffset}}}}
 	} else {
 		p.historyCount = n
 	}
@@ -278,7 +278,7 @@ func (r *eventIDReader) readTopic() (p topicProgress) {
 		p.stateDigest = binary.BigEndian.Uint32(r.readBytes(4))
 	}
 	if flags&hasRetainedCursorFlag != 0 {
-		p.retainedCursor = string(r.readBytes(int(r.readNumber(uint64(len(r.unread))))))
+		p.retainedCursor = string(r.readText())
 	}
 	return p
 }

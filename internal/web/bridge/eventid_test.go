@@ -3,7 +3,6 @@ package bridge
 import (
 	"encoding/binary"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -18,36 +17,62 @@ var sampleID = eventID{
 		{topicDigest: 9, stateDigest: 5, stateOrder: 1 << 40, historyCount: 50, historyIsStale: true},
 		{topicDigest: 10, hasRetained: true}, {topicDigest: 11, retainedCursor: "m"},
 	},
-	seen:     []topicEvent{newTopicEvent(0, 1), newTopicEvent(1, maxPublicationID)},
-	retained: retainedFilter{ahead: []topicEvent{newTopicEvent(1, 77)}, passed: []topicEvent{newTopicEvent(2, 78)}},
+	seen:   []topicEvent{newTopicEvent(0, 1), newTopicEvent(1, maxPublicationID)},
+	passed: []topicEvent{newTopicEvent(2, 78)},
 }
 
 // sampleIDText must stay readable, because clients store ids across upgrades.
 const sampleIDText = "1.AwECAwAAAAAAAAAAAAMAAAAJATKAgICAgCAAAAAFAAAACgIAAAAAAAsEAAABbQIAAAAAAAAAAQEgAAAAAAAAAQEAAAAAAABNAQIAAAAAAABOmON5uQ.a-position"
 
 func TestEventIDFormat(t *testing.T) {
-	if text := string(sampleID.appendText(nil, testUser)); text != sampleIDText {
-		t.Errorf("encoded as %s", text)
+	for _, text := range []string{sampleIDText, string(sampleID.appendText(nil, testUser))} {
+		if id, ok := parseEventID(text, testUser); !ok || !reflect.DeepEqual(id, sampleID) {
+			t.Errorf("%s is decoded as %+v", text, id)
+		}
 	}
-	if id, ok := parseEventID(sampleIDText, testUser); !ok || !reflect.DeepEqual(id, sampleID) {
-		t.Errorf("decoded as %+v", id)
-	}
+
 	buffer := make([]byte, 0, 1<<10)
 	if n := testing.AllocsPerRun(10, func() { sampleID.appendText(buffer, testUser) }); n > 0 {
 		t.Errorf("%v allocations per id", n)
 	}
 }
 
-func TestEventIDListsTheValuesOfPatterns(t *testing.T) {
-	id := sampleID
-	id.topics = slices.Clone(id.topics)
-	id.topics[1].patternValues.values = []listedValue{{"b", 1 << 50}, {"", 7}, {strings.Repeat("c", 200), 1 << 51}}
-	id.topics[2].patternValues.isOverflown = true
+func listed(name string, version uint64, digest uint32) listedValue {
+	return listedValue{value: value{version: version, digest: digest}, name: name}
+}
+
+var idWithValues = eventID{position: "a-position", topics: []topicProgress{
+	{topicDigest: 9, list: valueList{isExact: true, values: []listedValue{listed("", 1<<50, 5)}}},
+	{topicDigest: 10, list: valueList{values: []listedValue{listed("b", 1<<50, 1<<23), listed("", 7, 6)}}},
+	{topicDigest: 11, list: valueList{isOverflown: true}},
+	{topicDigest: 12, retainedCursor: "m", list: valueList{
+		isOverflown: true, hasDigest: true, unlistedDigest: 77, values: []listedValue{listed("x", 9, 8)},
+	}},
+}}
+
+// idWithValuesText must stay readable too.
+const idWithValuesText = "1.AAgAAAAJAICAgICQgIACAAAAAAoAAAAAAAALAAAAAAAADAQAAAFt____9QQAABMBYoCAgICAgIAEAPH_______8D____9AQAAAD____zBAAAAAAAAAAEAAAVAAAFgAAAAAAGAAcAAABNAXgSAAAIAAAABNUzBw.a-position"
+
+func TestEventIDListsTheValues(t *testing.T) {
+	if text := string(idWithValues.appendText(nil, testUser)); text != idWithValuesText {
+		t.Errorf("encoded as %s", text)
+	}
+	if got, ok := parseEventID(idWithValuesText, testUser); !ok || !reflect.DeepEqual(got, idWithValues) {
+		t.Errorf("decoded as %+v, want %+v", got, idWithValues)
+	}
+}
+
+func TestEventIDOfTheMostPatternsIsUsable(t *testing.T) {
+	id := eventID{position: "a-position"}
+	for i := range uint32(maxStreamTopics) {
+		list := valueList{values: []listedValue{listed("a", 7, 5)}}
+		id.topics = append(id.topics, topicProgress{topicDigest: 1 + i, list: list})
+	}
 
 	got, ok := parseEventID(string(id.appendText(nil, testUser)), testUser)
 
-	if !ok || !reflect.DeepEqual(got, id) {
-		t.Errorf("decoded as %+v, want %+v", got, id)
+	if !ok || got.topics[maxStreamTopics-1].list.values[0].version != 7 {
+		t.Errorf("decoded as %+v", got)
 	}
 }
 
@@ -68,7 +93,7 @@ func TestDamagedEventIDsAreUnusable(t *testing.T) {
 
 func TestEventIDSizeLimit(t *testing.T) {
 	id := sampleID
-	id.position += strings.Repeat("p", sse.MaxIDBytes-len(sampleIDText))
+	id.position += strings.Repeat("p", sse.MaxIDBytes-len(id.appendText(nil, testUser)))
 	if _, ok := parseEventID(string(id.appendText(nil, testUser)), testUser); !ok {
 		t.Error("the longest id is unusable")
 	}
@@ -83,8 +108,7 @@ func FuzzEventID(f *testing.F) {
 	f.Add(sampleID.appendBody(nil), sampleID.position)
 	f.Add(sampleID.appendBody(nil), "a\nevent: end")
 	f.Add([]byte{}, sampleIDText)
-	withValues := eventID{topics: []topicProgress{{patternValues: valueList{values: []listedValue{{"a", 7}}}}}}
-	f.Add(withValues.appendBody(nil), sampleID.position)
+	f.Add(idWithValues.appendBody(nil), sampleID.position)
 	f.Fuzz(func(t *testing.T, body []byte, position string) {
 		parseEventID(position, testUser)
 		body = binary.BigEndian.AppendUint32(body[:len(body):len(body)], eventIDChecksum(testUser, body, position))
@@ -102,7 +126,6 @@ func FuzzEventID(f *testing.F) {
 		k.topics[0].topicDigest = id.topics[0].topicDigest
 		k.inheritProgress(&id)
 		k.id.position = position
-		k.id.retained = k.retained.latest()
 		next := string(k.id.appendText(nil, testUser))
 		if _, ok := parseEventID(next, testUser); !ok && next != sse.UnusableID {
 			t.Fatalf("the id that follows %+v is unusable", id)

@@ -29,7 +29,7 @@ func (k *keptStream) subscribeAndResume(all []subscription, lastEventID string) 
 		return err
 	}
 	k.positionSubscriptionID = all[0].id
-	k.reportUnlistedValues()
+	k.reportUnlistedValues(k.topicsWithUnknownValues())
 
 	checkpoint := resume.Checkpoint{Position: previous.position}
 	for _, e := range previous.seen {
@@ -67,6 +67,7 @@ func (k *keptStream) addTopics(requested []subscription) {
 		t.topicProgress = &k.id.topics[i]
 		t.topicDigest = digestOf(t.match.String() + " " + t.topic)
 		t.stateDigest = digestOf(t.presence)
+		t.list.isExact = t.match == wamp.Exact
 	}
 }
 
@@ -85,9 +86,7 @@ func (k *keptStream) inheritProgress(previous *eventID) (successors []*keptTopic
 		}
 	}
 
-	k.retained = retainedFilter{
-		inheritEvents(previous.retained.ahead, successors), inheritEvents(previous.retained.passed, successors),
-	}
+	k.id.passed = inheritEvents(previous.passed, successors)
 	k.chooseMemberToken(previous)
 	return successors
 }
@@ -110,11 +109,7 @@ func (t *keptTopic) inherit(p topicProgress) {
 		t.stateOrder = p.stateOrder
 	}
 	if t.getRetained {
-		t.hasRetained = p.hasRetained
-		t.retainedCursor = p.retainedCursor
-		t.valueVersion = p.valueVersion
-		t.patternValues = p.patternValues
-		t.defersRetained = true
+		t.inheritValues(p)
 	}
 }
 
@@ -126,14 +121,15 @@ func (k *keptStream) updateID() {
 	for _, e := range checkpoint.Seen {
 		k.id.seen = append(k.id.seen, newTopicEvent(k.topicOf(e.Subscription).index, e.Publication))
 	}
-	k.id.retained = k.retained.latest()
 }
 
 func (k *keptStream) onPosition(m *codec.Message) {
 	k.recoverySession.OnPositionEvent(resume.ParsePosition(wamp.JSON, m.Payload))
 	k.idIsUnsent = true
+
+	// The previous position may predate a retained event's publication, which would then be replayed.
 	if k.hasResumed {
-		k.retained.forgetCompleteTopics(k.topics)
+		k.forgetPassed(func(t *keptTopic) bool { return !t.awaitsRetained() })
 	}
 	k.runRecoveryActions()
 }
@@ -173,6 +169,7 @@ func (k *keptStream) callResume(r *resume.Request) {
 
 func (k *keptStream) reportGap(g *resume.Gap[*keptTopic]) {
 	notice := gapNotice{Reason: g.Reason, Complete: g.Complete}
+	var unlisted []*keptTopic
 	slices.SortFunc(g.Subscriptions, func(a, b *keptTopic) int { return a.index - b.index })
 	for _, t := range g.Subscriptions {
 		notice.Topics = append(notice.Topics, t.topic)
@@ -181,11 +178,21 @@ func (k *keptStream) reportGap(g *resume.Gap[*keptTopic]) {
 		}
 
 		t.markHistoryStale()
-		if !k.hasResumed && t.defersRetained { // the retained events may have changed while the client was away
-			k.retained.startOver(t)
+		switch {
+		case k.hasResumed || !t.defersRetained:
+			// The router corrects the values that change during this response.
+		case t.list.isOverflown && g.Reason != resume.NotResumed:
+			unlisted = append(unlisted, t)
+		default:
+			k.startOver(t)
 		}
 	}
 
+	k.writeGap(notice)
+	k.reportUnlistedValues(unlisted)
+}
+
+func (k *keptStream) writeGap(notice gapNotice) {
 	// After a long absence, every worker of the cluster causes the same notice. The application
 	// cannot reload before the response starts, so one notice covers all equal ones up to then.
 	if !k.out.hasStarted() {

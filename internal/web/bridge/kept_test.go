@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/web/pipe"
 	"kleeblatt/internal/web/pool"
 	"kleeblatt/transport/sse"
@@ -50,7 +49,9 @@ func openScripted(t *testing.T, parameters, lastID string) *scriptedStream {
 		lastID:           lastID,
 	}
 	go func() {
-		s.result <- serveKeptStream(s, newSubscriber(&sessionConn{Conn: pipe.New(ours, nil)}, s.memory), all, lastID)
+		subscriber := newSubscriber(&sessionConn{Conn: pipe.New(ours, nil)}, s.memory)
+		subscriber.recentValues.memory = pool.New(1<<20, pool.FullError{}).NewHold(subscriber.session.chargedTo)
+		s.result <- serveKeptStream(s, subscriber, all, lastID)
 	}()
 	t.Cleanup(func() {
 		s.router.Close()
@@ -240,78 +241,5 @@ func TestLargeHistoryWaitsForMemory(t *testing.T) {
 		s.send(`[50,4,{},[{"timestamp":"now","publication":10,"details":{},"args":["` + strings.Repeat("a", 2<<20) +
 			`"]}]]`)
 		s.expectEvents("history")
-	})
-}
-
-func TestRetainedEventsContinueAfterTheCursor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const parameters = "&match=prefix&get_retained=true"
-		retained := func(n int, mark string) string {
-			return fmt.Sprintf(`[36,2,%d,{"topic":"a.%03d","retained":true%s}]`, n, n, mark)
-		}
-		sendUpTo := func(s *scriptedStream, last int) {
-			for n := 1; n <= last; n++ {
-				s.send(retained(n, ""))
-			}
-			<-time.After(maxResponseDelay)
-		}
-		messages := func(n int) string { return strings.TrimSpace(strings.Repeat("message ", n)) }
-
-		first := openScripted(t, parameters, "")
-		first.resume("null")
-		first.send(retained(250, ","+codec.AheadMark))
-		sendUpTo(first, 200)
-		if strings.Contains(first.expectEvents(messages(201)), codec.AheadMark) {
-			t.Error("the client sees the router's mark")
-		}
-
-		next := openScripted(t, parameters, first.lastID)
-		next.resume(`"p1"`)
-		next.expectRequest("get_retained")
-		sendUpTo(next, 300)
-		next.expectEvents(messages(99))
-
-		afterGap := openScripted(t, parameters, first.lastID)
-		afterGap.send(positionAfterGap)
-		afterGap.resume(`"p1"`)
-		afterGap.expectRequest("get_retained")
-		sendUpTo(afterGap, 300)
-		afterGap.expectEvents("gap " + messages(300))
-
-		refused := openScripted(t, parameters, first.lastID)
-		refused.resume(`"p1"`)
-		refused.expectRequest("get_retained")
-		refused.send(`[8,32,4,{},"wamp.error.authorization_failed"]`)
-		if <-refused.result == nil {
-			t.Error("the request has succeeded without the retained events")
-		}
-	})
-}
-
-func TestResumedStreamLosesOnlyAValueThatIsGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const parameters = "&get_retained=true"
-		cleared := func(version int) string {
-			return fmt.Sprintf(`[36,2,%d,{"retained":true,"x_correction":true,"_cleared":true,"_ver":%[1]d}]`, version)
-		}
-
-		first := openScripted(t, parameters, "")
-		first.resume("null")
-		first.expectRequest(`{},"a"`)
-		first.send(`[36,2,7,{"retained":true,"_ver":20},["on"]]`, `[33,4,2]`)
-		first.expectEvents("message")
-
-		next := openScripted(t, parameters, first.lastID)
-		next.resume(`"p1"`)
-		next.expectRequest("get_retained")
-		next.expectRequest(`"x_missing":["a"]`)
-		next.send(`[33,4,2]`, cleared(19), `[33,5,2]`)
-		next.expectRequest(`{},"a"`)
-		next.expectEvents("")
-
-		next.send(cleared(20))
-		if got := next.expectEvents("message"); !strings.Contains(got, `"cleared":true,"args":[]`) {
-			t.Errorf("got %s, want a cleared message without arguments", got)
-		}
 	})
 }
