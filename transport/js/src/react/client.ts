@@ -18,6 +18,8 @@ export class Client implements SessionOwner {
   props: ProviderProps;
   readonly initialStatus: Status;
   status: Status;
+  /** The status that React has been notified of. */
+  shownStatus: Status;
   existingSession?: HostedSession;
   readonly handle = new SessionHandle(this);
   readonly stores: Stores;
@@ -34,6 +36,7 @@ export class Client implements SessionOwner {
     this.props = props;
     this.initialStatus = this.isSignedOut ? noUser : notConnected;
     this.status = this.initialStatus;
+    this.shownStatus = this.status;
     this.stores = new Stores(() => this.session(), isFirst);
     this.#onuserchange = onuserchange;
   }
@@ -48,6 +51,7 @@ export class Client implements SessionOwner {
   };
 
   notify(): void {
+    this.shownStatus = this.status;
     for (const listener of Array.from(this.#statusListeners)) listener();
   }
 
@@ -105,6 +109,7 @@ export class Client implements SessionOwner {
     if (this.#isRetired) return;
     this.existingSession = undefined;
     this.status = notConnected;
+    this.shownStatus = notConnected;
   }
 
   #close(): void {

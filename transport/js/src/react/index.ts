@@ -128,7 +128,7 @@ export const useStatus: typeof api.useStatus = () => {
   const client = useClient();
   return useSyncExternalStore(
     client.watchStatus,
-    () => client.status,
+    () => client.shownStatus,
     () => client.initialStatus,
   );
 };

@@ -61,7 +61,7 @@ export class Feed<View extends BaseView, Props, Command = never> {
 
 export type AnyStore = Store<any, any, any>;
 
-/** When React learns of a change. A render that happens earlier for another reason already shows it. */
+/** When the hooks get a change. */
 type Urgency = "now" | "soon";
 
 export interface StoreOwner {
@@ -82,6 +82,8 @@ export class Store<View extends BaseView, Props, Command = never> {
   readonly id: string;
   readonly topic?: string;
   view: View;
+  /** The view that React has been notified of. A render for another reason must not show a later one. */
+  shownView: View;
   /** Includes the hooks that an Activity hides. */
   readonly mounted = new Set<Reader<View, Props, Command>>();
   /** Maps the function that notifies React to its hook. */
@@ -95,11 +97,14 @@ export class Store<View extends BaseView, Props, Command = never> {
   #running?: AbortController;
   #started?: Promise<void>;
   #wasLive = false;
+  /** The changes of the hooks that take effect together with the next `shownView`. */
+  #onshown: (() => void)[] = [];
 
   constructor(owner: StoreOwner, reader: Reader<View, Props, Command>) {
     this.id = reader.id;
     this.topic = reader.topic;
     this.view = reader.source.initial;
+    this.shownView = this.view;
     this.#owner = owner;
     this.#source = reader.source;
     this.#latestReader = reader;
@@ -142,7 +147,7 @@ export class Store<View extends BaseView, Props, Command = never> {
 
   end(error?: Error, urgency?: Urgency): void {
     const view = {...this.#source.ended, error};
-    for (const reader of this.mounted) reader.ended = view;
+    this.#setEnded(view);
     this.#stop(view, urgency);
   }
 
@@ -150,7 +155,7 @@ export class Store<View extends BaseView, Props, Command = never> {
     this.view = view;
     if (view.status === "live" && !this.#wasLive) {
       this.#wasLive = true;
-      for (const reader of this.mounted) reader.ended = undefined;
+      this.#setEnded(undefined);
       this.#owner.onlive(this);
     }
 
@@ -159,7 +164,13 @@ export class Store<View extends BaseView, Props, Command = never> {
   }
 
   notify(): void {
+    this.shownView = this.view;
+    for (const change of this.#onshown.splice(0)) change();
     for (const notify of Array.from(this.visible.keys())) notify();
+  }
+
+  #setEnded(view: View | undefined): void {
+    for (const reader of this.mounted) this.#onshown.push(() => (reader.ended = view));
   }
 
   async #run(signal: AbortSignal): Promise<void> {
@@ -179,8 +190,12 @@ export class Store<View extends BaseView, Props, Command = never> {
     this.#running?.abort();
     this.#running = undefined;
     this.oncommand = undefined;
+    this.#onshown.push(() => this.#renderHidden());
     this.show(view, urgency);
-    // Otherwise React would reveal a hidden component with its previous view.
+  }
+
+  /** Otherwise React would reveal a hidden component with its previous view. */
+  #renderHidden(): void {
     const notified = new Set(this.visible.values());
     for (const reader of this.mounted) {
       if (!notified.has(reader)) reader.render();

@@ -42,7 +42,7 @@ export class Stores implements StoreOwner {
 
   viewOf<View extends BaseView>(reader: Reader<View, any, any>): View {
     if (reader.ended || this.#hasEnded) return reader.ended ?? reader.source.ended;
-    const view = this.#find(reader)?.view;
+    const view = this.#find(reader)?.shownView;
     // A new reader is about to retry a store that has ended.
     if (!view || view.status === "ended") return this.seedOf(reader) ?? reader.source.initial;
     return (view.status === "loading" && this.seedOf(reader)) || view;

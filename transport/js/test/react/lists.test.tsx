@@ -1,6 +1,6 @@
 import {render} from "@testing-library/react";
 import {KleeblattProvider, useEvents, useHistory, useLatest, usePresence, useStatus, useSync} from "kleeblatt/react";
-import {Profiler} from "react";
+import {Profiler, useEffect, useLayoutEffect, useReducer, useRef} from "react";
 import {describe, expect, onTestFinished, test, vi} from "vitest";
 import {createApp, h} from "vue";
 import {backend, cluster, eventually, mount, publish, tokenFor, uniqueUri, useNode} from "./helpers";
@@ -112,6 +112,45 @@ describe("a long list", {timeout: 120_000}, () => {
 
     await eventually(() => container.textContent).toBe("ended".repeat(topics.length));
     expect(List.mock.calls.length).toBeLessThanOrEqual(100);
+  });
+
+  test.each([
+    ["value", () => uniqueUri(), "live 7"],
+    ["refusal", () => "private", "ended undefined"],
+  ])("shows a topic's %s in all its components at once", async (_, prefix, expected) => {
+    const topics = topicsOf(150, prefix());
+    const useText = (topic: string) => {
+      const {status, value} = useLatest(topic);
+      return `${status} ${value}`;
+    };
+    const Row = ({topic}: {topic: string}) => <li>{useText(topic)}</li>;
+    const differences: string[] = [];
+    function Header() {
+      const header = useRef<HTMLElement>(null);
+      const [, tick] = useReducer((n: number) => n + 1, 0);
+      useEffect(() => {
+        const timer = setInterval(tick, 1);
+        return () => clearInterval(timer);
+      }, []);
+      useLayoutEffect(() => {
+        const {textContent, nextSibling} = header.current!;
+        if (textContent !== nextSibling!.textContent) differences.push(`${textContent}, ${nextSibling!.textContent}`);
+      });
+      return <b ref={header}>{useText(topics[0]!)}</b>;
+    }
+    await backend.publish(topics[0]!, [7], {retain: true, acknowledge: true});
+
+    const {container} = render(
+      <KleeblattProvider urls={[cluster.url]} auth={{ticket: () => tokenFor("ann")}}>
+        <Header />
+        {topics.map((topic) => (
+          <Row key={topic} topic={topic} />
+        ))}
+      </KleeblattProvider>,
+    );
+
+    await eventually(() => container.querySelector("li")!.textContent).toBe(expected);
+    expect(differences).toEqual([]);
   });
 
   test("in Vue renders only the rows that change", async () => {
