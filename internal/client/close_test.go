@@ -139,6 +139,32 @@ func TestCloseWaitsWhileAcknowledgementsArrive(t *testing.T) {
 	})
 }
 
+func TestCloseWaitsUntilAThrottlingNodeHasReadPublicationsWithoutAResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var cfg Config
+		s := newScene(t, &cfg)
+		dialed := s.start(func() (err error) {
+			s.c, err = Dial(t.Context(), cfg)
+			return err
+		})
+		node := s.join(oldRouter)
+		s.succeeds(dialed)
+
+		s.publish(s.Context(), "a", PublishOptions{})
+		node.expect(`[16,`)
+		closed := s.start(s.c.Close)
+		node.expect(`[6,`)
+
+		for range 5 {
+			<-time.After(time.Second)
+			s.isPending("Close", closed)
+			node.Write(appendRawSocketFrame(nil, rawPongFrame, nil))
+		}
+		node.sendf(`[6,{},"wamp.close.goodbye_and_out"]`)
+		s.succeeds(closed)
+	})
+}
+
 func TestCloseEndsWithItsContext(t *testing.T) {
 	play(t, Config{}, newRouter, func(s *scene, n *mockNode) {
 		s.publish(s.Context(), "a", noWait)

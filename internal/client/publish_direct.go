@@ -61,7 +61,7 @@ func (s *session) publish(ctx context.Context, m *publishMessage) error {
 
 	err := ErrNotSent
 	if !s.publishingStopped {
-		s.beginPublishing()
+		s.beginPublishing(m.options)
 		_, err = s.addRequest(s.client.refusalHandler(m), m.appendTo)
 	}
 
@@ -97,7 +97,10 @@ func (c *Client) refusalHandler(m *publishMessage) responseHandler {
 }
 
 // beginPublishing is called before each PUBLISH is added. s.writer is locked.
-func (s *session) beginPublishing() {
+func (s *session) beginPublishing(options *codec.PublishOptions) {
+	if !options.Acknowledge && !options.Volatile {
+		s.hasUnconfirmedPublications.Store(true)
+	}
 	if s.hasPublished {
 		return
 	}

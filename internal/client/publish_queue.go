@@ -290,8 +290,8 @@ func (c *Client) sendDuePublications(mayLinger bool) {
 
 func (s *session) publicationBuilder(next resume.Publication[*publication], sequenceName string) requestBuilder {
 	return func(dst []byte, request uint64) []byte {
-		s.beginPublishing()
 		pub := next.Key
+		s.beginPublishing(pub.options)
 		if next.OnceSeq == 0 {
 			return pub.appendTo(dst, request)
 		}
