@@ -104,7 +104,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"lists: a new member's list does not wait for the near peers":              {1, "--swarm --calm --with lists"},
 	"lists: a peer responds ahead of its workers' changes":                     {44, "--swarm --with lists"},
 	"live events overtake the replay":                                          {3, "--swarm --with resumers"},
-	"lone-commits: PUBLISHED does not wait for the commit":                     {10, "--durable"},
+	"lone-commits: PUBLISHED does not wait for the commit":                     {1, "--durable"},
 	"lost-events: a kept subscription is closed":                               {1, "--swarm --calm --with lost-events"},
 	"lost-events: subscribers are closed during the partition":                 {1, "--swarm --calm --with lost-events"},
 	"lost-events: the drops of a slow link are not recorded":                   {6, "--swarm --calm --with lost-events"},
