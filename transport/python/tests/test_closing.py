@@ -116,23 +116,32 @@ def test_blocking_session_does_not_replace_an_exception(url):
 
 
 # Its connection is lost with a publication that has not left, and it ends while it reconnects.
-UNCLOSED_SCRIPT = """
-import asyncio, sys, kleeblatt
-async def main():
-    session = await kleeblatt.connect(sys.argv[1])
+LOSE_CONNECTION = """
+import asyncio, sys, kleeblatt.blocking
+async def lose_connection(session):
     connection = session._client.requests.connection
     connection.socket.flush = lambda: None
     await session.publish(sys.argv[2], "last", acknowledge=False)
     connection.close("cut")
     await asyncio.sleep(0)
+"""
+ASYNCIO_SCRIPT = """
+async def main():
+    await lose_connection(await kleeblatt.connect(sys.argv[1]))
 asyncio.run(main())
+"""
+BLOCKING_SCRIPT = """
+session = kleeblatt.blocking.connect(sys.argv[1])
+inner, loop = session._open()
+asyncio.run_coroutine_threadsafe(lose_connection(inner), loop).result()
 """
 
 
-async def test_end_of_the_event_loop_finishes_the_publications(url, uri):
+@pytest.mark.parametrize("script", [ASYNCIO_SCRIPT, BLOCKING_SCRIPT], ids=["asyncio", "blocking"])
+async def test_end_of_the_program_finishes_the_publications(url, uri, script):
     source = Path(kleeblatt.__file__).parents[1]
     async with kleeblatt.connect(url) as session, session.subscribe(uri) as events:
-        command = [sys.executable, "-c", UNCLOSED_SCRIPT, url, uri]
+        command = [sys.executable, "-c", LOSE_CONNECTION + script, url.replace("127.0.0.1", "localhost"), uri]
         await asyncio.to_thread(subprocess.run, command, cwd=source, check=True)
 
         assert (await anext(events)).args == ["last"]

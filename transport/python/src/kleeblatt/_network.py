@@ -68,7 +68,11 @@ class Network:
             else:
                 threading.Thread(target=look_up, name="kleeblatt-resolver", daemon=True).start()
         except (OSError, RuntimeError) as error:
-            reject(addresses, error)
+            # No thread can start at exit, when a blocking session may still be finishing its publications.
+            if threading.main_thread().is_alive():
+                reject(addresses, error)
+            else:
+                look_up()
         return Route(url, proxy, addresses)
 
     async def connect(self, route: Route) -> socket.socket:
