@@ -65,7 +65,7 @@ async def test_handler_that_takes_nothing_loses_its_subscription(url, uri, monke
 
 
 async def test_call_behind_a_full_queue_fails_and_the_subscription_stays(url, uri, monkeypatch):
-    monkeypatch.setattr("kleeblatt._backpressure.STUCK_SECONDS", 2)
+    monkeypatch.setattr("kleeblatt._backpressure.CALL_PATIENCE_SECONDS", 0.1)
     async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as job:
         events = await session.subscribe(uri)
         await job.publish(uri)

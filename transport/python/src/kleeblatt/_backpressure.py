@@ -5,9 +5,11 @@ import math
 import time
 from typing import Protocol
 
-# A handler that takes nothing for this long may be waiting for a response, which is behind its own events. The calls
-# in flight then fail. If that does not help, the handler no longer delays the reading.
+# A handler that takes nothing for this long no longer delays the reading.
 STUCK_SECONDS = 9.0
+# It may be waiting for a response, which is behind its own events. So the calls in flight fail earlier, because a node
+# may disconnect a client that has read nothing for 2 s.
+CALL_PATIENCE_SECONDS = 1.0
 # How long a handler has to continue after calls have failed.
 RELEASE_SECONDS = 1.0
 # Its next response is behind the same burst, so each further wait is shorter by this factor.
@@ -47,7 +49,7 @@ class Backpressure:
         self._slow: set[Consumer] = set()
         # When calls have last failed, and how long they may wait the next time.
         self._released_at = -math.inf
-        self._patience = STUCK_SECONDS
+        self._patience = CALL_PATIENCE_SECONDS
 
     def wait_for(self, consumer: Consumer) -> bool:
         """Pauses for a full queue, which then takes the messages that have been read. Returns False if it is stuck."""
@@ -67,7 +69,7 @@ class Backpressure:
         self._slow = {consumer for consumer in self._slow if consumer.needs_pause()}
 
         if now - self._released_at > STUCK_SECONDS:
-            self._patience = STUCK_SECONDS
+            self._patience = CALL_PATIENCE_SECONDS
         if any(now - consumer.taken_at >= self._patience for consumer in self._slow) and reader.give_up_responses():
             self._released_at = now
             self._patience /= PATIENCE_DIVISOR
