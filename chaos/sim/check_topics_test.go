@@ -178,6 +178,7 @@ func TestHistoryCheckerFindsPlantedFaults(t *testing.T) {
 			s.publish("abc")
 			s.topic.events[1].paddingBytes = 2000
 			s.topic.events[1].isOversized = true
+			s.topic.events[1].ackedAt = 0 // so it needs no notice
 			s.read(complete, 2)
 		}, "lacks event 0"},
 		{"a read spans an oversized event", func(s *scriptedHistory) {
