@@ -170,7 +170,10 @@ export class Store<View extends BaseView, Props, Command = never> {
   }
 
   #setEnded(view: View | undefined): void {
-    for (const reader of this.mounted) this.#onshown.push(() => (reader.ended = view));
+    const readers = [...this.mounted];
+    this.#onshown.push(() => {
+      for (const reader of readers) reader.ended = view;
+    });
   }
 
   async #run(signal: AbortSignal): Promise<void> {
