@@ -72,8 +72,8 @@ func (w *World) mayHaveBacklogs() bool {
 }
 
 // hasTimedOut reports whether a call of kleeblatt.session.last has waited its whole time.
-func (x *historyRead) hasTimedOut() bool {
-	return x.limit != 0 && x.receivedAt-x.sentAt >= int64(5*time.Second)
+func (h *historyRead) hasTimedOut() bool {
+	return h.limit != 0 && h.receivedAt-h.sentAt >= int64(5*time.Second)
 }
 
 // recordBacklogAtExit records whether large events still fill a link when the last step of a drain

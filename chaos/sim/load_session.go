@@ -41,74 +41,74 @@ func (c *loadClient) openSession() *loadSession {
 }
 
 // addRequest returns the id for a request.
-func (x *loadSession) addRequest(onResponse func(*codec.Message)) uint64 {
-	x.lastRequestID++
-	x.responseHandlers[x.lastRequestID] = onResponse
-	return x.lastRequestID
+func (s *loadSession) addRequest(onResponse func(*codec.Message)) uint64 {
+	s.lastRequestID++
+	s.responseHandlers[s.lastRequestID] = onResponse
+	return s.lastRequestID
 }
 
 // subscribe subscribes to a topic. onSubscribed may be nil.
-func (x *loadSession) subscribe(
+func (s *loadSession) subscribe(
 	topic string,
 	options *codec.SubscribeOptions,
 	onSubscribed func(id uint64),
 	onEvent func(*codec.Message),
 ) {
-	id := x.addRequest(func(m *codec.Message) {
-		x.eventHandlers[m.ID] = onEvent
+	id := s.addRequest(func(m *codec.Message) {
+		s.eventHandlers[m.ID] = onEvent
 		if onSubscribed != nil {
 			onSubscribed(m.ID)
 		}
 	})
-	x.conn.send(codec.AppendSubscribeWithOptions(nil, x.conn.serializer, id, options, topic))
+	s.conn.send(codec.AppendSubscribeWithOptions(nil, s.conn.serializer, id, options, topic))
 }
 
-func (x *loadSession) call(procedure string, p codec.Payload, onResult func(*codec.Message)) {
-	x.conn.send(codec.AppendCall(nil, x.conn.serializer, x.addRequest(onResult), nil, procedure, p))
+func (s *loadSession) call(procedure string, p codec.Payload, onResult func(*codec.Message)) {
+	s.conn.send(codec.AppendCall(nil, s.conn.serializer, s.addRequest(onResult), nil, procedure, p))
 }
 
-func (x *loadSession) disconnect() {
-	x.conn.close()
-	x.closed()
+func (s *loadSession) disconnect() {
+	s.conn.close()
+	s.closed()
 }
 
-func (x *loadSession) onOpened() {
+func (s *loadSession) onOpened() {
 	roles := wamp.Roles{Publisher: true, Subscriber: true, Caller: true, SubscriberFeatures: wamp.FeaturePositionParts}
-	x.conn.send(codec.AppendHello(nil, x.conn.serializer, "realm1", &codec.HelloDetails{Roles: roles}))
+	s.conn.send(codec.AppendHello(nil, s.conn.serializer, "realm1", &codec.HelloDetails{Roles: roles}))
 }
 
-func (x *loadSession) closed() {
-	if !x.hasEnded {
-		x.hasEnded = true
-		x.afterEnd()
+func (s *loadSession) closed() {
+	if !s.hasEnded {
+		s.hasEnded = true
+		s.afterEnd()
 	}
 }
 
-func (x *loadSession) onMessage(msg []byte) {
-	c := x.client
-	m := &x.message
-	if err := x.parser.Parse(x.conn.serializer, msg, m); err != nil {
+func (s *loadSession) onMessage(msg []byte) {
+	c := s.client
+	m := &s.message
+	if err := s.parser.Parse(s.conn.serializer, msg, m); err != nil {
 		c.world.reportViolation("%s cannot parse a message: %v", c.name, err)
 		return
 	}
-	if x.resumeState != nil {
+	if s.resumeState != nil {
 		c.receivedBytes += len(msg)
 	}
 
 	switch m.Type {
 	case wamp.Welcome:
-		x.id = m.Request
-		x.afterWelcome()
+		s.id = m.Request
+		s.afterWelcome()
 	case wamp.Goodbye, wamp.Abort:
 		c.world.logf("%s is closed with %s", c.name, m.URI)
-		x.disconnect()
+		s.disconnect()
 	case wamp.Event:
-		x.eventHandlers[m.Request](m)
+		s.eventHandlers[m.Request](m)
 	case wamp.Error:
 		c.world.reportViolation("a %v of %s fails with %s", m.RequestType, c.name, m.URI)
 	default:
-		x.responseHandlers[m.Request](m)
-		delete(x.responseHandlers, m.Request)
+		s.responseHandlers[m.Request](m)
+		delete(s.responseHandlers, m.Request)
 	}
 	c.runSubscriber()
 }
