@@ -39,11 +39,13 @@
 //     x_barrier. It restarts after an outage, or when the client has noticed a lost connection.
 //   - An event that was in transit at SUBSCRIBED does not start it. If another subscriber has just
 //     left, it starts only when the first event has arrived.
+//   - An ordinary handler shares the subscription of its client's kept handlers of the topic, and
+//     thus their evictions in a change of session.
 //
 // A kept handler also gets each event that a twin without keep gets, whatever its notices.
 // Exceptions:
 //
-//   - The notice is out_of_order or no_start, or evicted after a lost connection.
+//   - The notice is out_of_order or no_start, or evicted after a change of session.
 //   - The event was not acknowledged, and a node has had an outage.
 //
 // Under both rules, a handler with get_retained skips the values that are older than its own.

@@ -386,7 +386,22 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 			active.to = d.at
 		}
 	}
-	return active.from != 0 && active.to != 0 && (h.isKept() || c.isUndisturbed(h.client, active))
+	if active.from == 0 || active.to == 0 {
+		return false
+	}
+	return h.isKept() || (c.isUndisturbed(h.client, active) && !c.mayShareEviction(h, active))
+}
+
+// mayShareEviction reports whether an ordinary handler may have depended on a replay from small
+// buffers, because a kept handler has made its subscription a kept one.
+func (c *Checker) mayShareEviction(h *handler, active period) bool {
+	if !slices.Contains(c.notices.Always, "evicted") || !active.containsAny(h.client.sessionChanges) {
+		return false
+	}
+
+	return slices.ContainsFunc(h.client.handlersByTopic[h.topic()], func(other *handler) bool {
+		return other.isKept() && other.issuedAt < active.to && (other.endedAt == 0 || other.endedAt > h.issuedAt)
+	})
 }
 
 // Deliveries returns the number of events that handlers have got, and how many of them had to

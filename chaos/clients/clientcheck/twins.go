@@ -21,7 +21,8 @@ func (c *Checker) differsFromTwin(h *handler, reason string) bool {
 	case "no_start", "out_of_order":
 		return true
 	case "evicted":
-		return period{h.issuedAt, c.now}.containsAny(h.client.interruptions)
+		// The runner announces drains of nodes that stay, so its planned moves need a replay too.
+		return period{h.issuedAt, c.now}.containsAny(h.client.sessionChanges)
 	}
 	return false
 }
