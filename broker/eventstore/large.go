@@ -32,6 +32,21 @@ func placeholderOf(frame []byte) []byte {
 	return wire.AppendFrame(nil, &placeholder)
 }
 
+// reportPlaceholder sends a subscription a gap notice in place of the current publication.
+func (r *SessionReader) reportPlaceholder(id uint64) {
+	r.addGap(GapEvicted, r.store.currentDelivery.sourceFeed.node.Name, id)
+	// Force a position, so that the gap notice precedes the next event.
+	r.eventsSinceLastPosition = maxEventsBetweenPositions
+}
+
+// mayGetRetry reports whether the publisher of a replayed placeholder may publish it again, because
+// its source is lost. The placeholder must then not count as delivered in its sequence.
+func (r *SessionReader) mayGetRetry(f *wire.Frame, id uint64) bool {
+	s := r.store
+	return f.Flags&wire.FlagOnceSequence != 0 && s.IsLost(s.currentDelivery.sourceFeed.Source) &&
+		!s.HasPassed(r, f.Key()) && !r.AlreadyReceived(id, f.ID)
+}
+
 // readableFrame returns the record's frame, or its placeholder while parts are missing.
 func (r *publicationRecord) readableFrame() []byte {
 	if r.placeholderBytes > 0 {

@@ -27,6 +27,15 @@ func (s *Store) IsPeerLeaving() bool {
 	return slices.ContainsFunc(s.nodeList, func(o *sourceNode) bool { return o.Slot != 0 && o.Up && o.Leaving })
 }
 
+// PeersHaveStatus reports whether every reachable peer has confirmed this node's latest status.
+// After Leave, they then give its moving clients an Overlap.
+func (r *Roster) PeersHaveStatus() bool {
+	version := r.localNodeRecord().Version
+	return !slices.ContainsFunc(r.nodeRecords[1:], func(m *nodeRecord) bool {
+		return m.Up && m.confirmedStatusVersion < version
+	})
+}
+
 // NewOverlap returns an overlap without subscriptions. The host must end it with Discard or
 // HandOver.
 func (s *Store) NewOverlap() *Overlap {

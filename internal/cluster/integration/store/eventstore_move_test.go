@@ -181,3 +181,20 @@ func TestLiveEventsOutlastALongReplay(t *testing.T) {
 
 	sub.has("1 "+count(5, 12), "evicted b t")
 }
+
+func TestLeavingNodeLearnsWhenItsPeersExpectMoves(t *testing.T) {
+	t.Parallel()
+	w := newDistantWorld(t)
+	roster := w.node("a").Cluster().Roster()
+
+	w.node("a").Leave(time.Millisecond)
+	w.Advance(roundTrip / 4)
+	if roster.PeersHaveStatus() {
+		t.Error("the peer counts as informed before the status can have arrived")
+	}
+
+	w.Advance(roundTrip)
+	if !roster.PeersHaveStatus() {
+		t.Error("the peer has not confirmed the status after a round trip")
+	}
+}
