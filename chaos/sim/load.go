@@ -13,7 +13,8 @@ import (
 // With the feature load, a run is followed by a second world with the default limits. A writer
 // feeds a topic to which it and a reader subscribe, and one fault of the manual's table occurs. The
 // size of the events, their rate and the number of the reader's subscriptions range over orders of
-// magnitude. The reader has a twin without x_keep, which shares its nodes and absences.
+// magnitude. Half of the rolling restarts have a small limits.kept_bytes, because they need no
+// replay. The reader has a twin without x_keep, which shares its nodes and absences.
 //
 //   - The reader gets no event twice or out of order, and each event that its twin gets.
 //   - It gets all events, and neither client gets a gap notice other than crashed after a crash.
@@ -100,6 +101,7 @@ func newDefaultWorld(outer *World) *World {
 	w.params.leaveGrace = 30 * time.Second
 	w.params.goneSetRetention = 10 * time.Minute
 	w.params.maxGoneSetBytes = 64 << 20
+	w.params.maxReplayBufferBytes = loadKeptBytes
 
 	w.hooks = append(w.hooks, featureHooks{configure: func(_ *process, c *simnode.Config) {
 		c.Worker = nil
@@ -108,7 +110,7 @@ func newDefaultWorld(outer *World) *World {
 		c.Link = nil
 		c.Frame = nil // its checker walks all subscriptions for each event
 		c.Config = func(c *config.Config) {
-			c.Limits.KeptBytes = loadKeptBytes
+			c.Limits.KeptBytes = w.params.maxReplayBufferBytes
 			if w.hasClusterKey() {
 				c.ClusterKey = []byte("the key of the simulated cluster")
 			}
@@ -130,12 +132,19 @@ func (s *loadScene) play() string {
 	s.rate = w.randomMagnitude(10, maxLoadRate)
 	subscriptions := pickRandom(w.random, []int{1, w.randomMagnitude(10, maxLoadSubscriptions)})
 	fault := pickRandom(w.random, []struct {
-		name   string
-		inject func()
+		name      string
+		inject    func()
+		keptBytes int
 	}{
-		{"a rolling restart", s.restartAll}, {"a rolling restart", s.restartAll},
-		{"a partition", s.partition}, {"an absence", s.disconnect}, {"a crash", s.crash},
+		{"a rolling restart", s.restartAll, loadKeptBytes},
+		// A feed that exceeds the default budget within one move would cost too much.
+		{"a rolling restart with a small budget", s.restartAll, 256 << 10},
+		{"a partition", s.partition, loadKeptBytes},
+		{"an absence", s.disconnect, loadKeptBytes},
+		{"a crash", s.crash, loadKeptBytes},
 	})
+	w.params.maxReplayBufferBytes = fault.keptBytes
+
 	description := fmt.Sprintf("%s, %d events of %d bytes per second, %d subscriptions",
 		fault.name, s.rate, s.eventBytes, subscriptions)
 	w.logf("load: %s", description)

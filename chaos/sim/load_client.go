@@ -210,6 +210,7 @@ func (c *loadClient) runSubscriber() {
 		case resume.SubscriptionStarted:
 			c.onStarted(action.Key)
 		case resume.ReportGap:
+			c.world.logf("%s gets the notice %s about %s", c.name, action.Gap.Reason, action.Gap.Node)
 			c.scene.onGap(c, action.Gap.Reason, action.Gap.Complete, action.Gap.Subscriptions)
 		case resume.SubscribePositions:
 			x.subscribe(resume.PositionTopic, &codec.SubscribeOptions{Keep: true}, nil, func(m *codec.Message) {
