@@ -20,6 +20,8 @@ import (
 //   - It gets all events, and neither client gets a gap notice other than crashed after a crash.
 //     Exceptions: the partition lasts 25 s or longer, or a fault other than a rolling restart meets
 //     more than maxReplayedLoadBytes. A subscription that starts in a partition may get no_start.
+//   - A crash may also cause evicted in place of the unacknowledged large events, of which a replica
+//     can have only a placeholder (broker/eventstore/large.go).
 //   - Ten times the subscriptions take at most twelve times the bytes.
 
 const (
@@ -35,6 +37,9 @@ const (
 	maxReplayedLoadBytes = loadKeptBytes / 4
 	// storedEventOverhead is the part of that budget which an event takes besides its payload.
 	storedEventOverhead = 200
+
+	// minPartedEventBytes is about the smallest payload that a node replicates in parts.
+	minPartedEventBytes = 255 << 10
 
 	maxLoadEventBytes    = 4 << 20
 	maxLoadRate          = 100_000 // events per second
@@ -71,6 +76,7 @@ type loadEvent struct {
 	publishedAt  int64
 
 	reachedReader, reachedTwin bool
+	mayBePlaceholder           bool // it is large, and was unacknowledged when its node crashed
 }
 
 func loadHooks(outer *World) featureHooks {
@@ -304,7 +310,12 @@ func (s *loadScene) crash() {
 	s.feed(2 * time.Second)
 	w.advanceRandomTime(0, time.Second)
 
-	pickRandom(w.random, w.sites).crashAndRestart(false, w.randomDuration(time.Second, 5*time.Second))
+	victim := pickRandom(w.random, w.sites)
+	for _, e := range s.writer.publisher.Keys() {
+		e.mayBePlaceholder = victim.index == s.writer.node && e.paddingBytes >= minPartedEventBytes
+	}
+
+	victim.crashAndRestart(false, w.randomDuration(time.Second, 5*time.Second))
 	w.advanceRandomTime(2*time.Second, 2*time.Second)
 }
 
@@ -313,12 +324,24 @@ func (s *loadScene) isEverythingPromised() bool {
 	return s.isRestart || (!s.isBeyondPromise && s.totalBytes <= maxReplayedLoadBytes)
 }
 
+func (s *loadScene) mayHavePlaceholder() bool {
+	return slices.ContainsFunc(s.events, func(e *loadEvent) bool { return e.mayBePlaceholder })
+}
+
+// isMissing reports whether the reader must still get an event.
+func (s *loadScene) isMissing(e *loadEvent) bool {
+	if e.reachedReader || (s.reader.hasGap && e.mayBePlaceholder) {
+		return false
+	}
+	return e.reachedTwin || !s.reader.hasGap || s.isEverythingPromised()
+}
+
 // onGap checks a gap notice.
 func (s *loadScene) onGap(c *loadClient, reason string, isComplete bool, topics []string) {
 	isLateStart := reason == gapReasonNoStart && slices.Equal(topics, []string{lateTopic})
 	switch {
 	case isLateStart || (s.hasCrash && isComplete):
-	case s.isEverythingPromised():
+	case s.isEverythingPromised() && !(reason == gapReasonEvicted && s.mayHavePlaceholder()):
 		s.world.reportViolation("%s gets the notice %s for %s, after %d bytes of events",
 			c.name, reason, topics[0], s.totalBytes)
 	default:
@@ -332,12 +355,11 @@ func (s *loadScene) checkDeliveries() {
 	s.await("the writer lacks acknowledgements", func() bool { return s.writer.publisher.Len() == 0 })
 	w.advanceRandomTime(3*time.Second, 3*time.Second) // for late notices, and the twin's events
 
-	isOwed := func(e *loadEvent) bool { return !e.reachedReader && (e.reachedTwin || !s.reader.hasGap) }
-	if w.waitFor(loadSettleTime, func() bool { return !slices.ContainsFunc(s.events, isOwed) }) || w.isAborted() {
+	if w.waitFor(loadSettleTime, func() bool { return !slices.ContainsFunc(s.events, s.isMissing) }) || w.isAborted() {
 		return
 	}
 
-	e := s.events[slices.IndexFunc(s.events, isOwed)]
+	e := s.events[slices.IndexFunc(s.events, s.isMissing)]
 	w.reportViolation("the reader lacks event %d of %d (%s, %v; its twin has it: %t, gap notice: %t)",
 		e.number, len(s.events), e.topic, timeSinceRunStart(e.publishedAt), e.reachedTwin, s.reader.hasGap)
 }
