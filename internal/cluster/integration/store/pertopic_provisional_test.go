@@ -41,6 +41,7 @@ func TestOneWrongClockWhileANodeIsAbsent(t *testing.T) {
 			w.with("a", "b")
 			for _, n := range w.live {
 				w.expectPublished(w.begin(n, n.Name()), time.Second)
+				w.Advance(time.Millisecond) // the links have no delay, and random ids order the events of one instant
 			}
 			w.with("c").expectWhole("before", "a", "b")
 
