@@ -31,7 +31,7 @@ type (
 		Inner
 		unexported
 		B      bool `json:"b"`
-		hidden int
+		hidden int  //lint:ignore U1000 the conversion must skip it
 	}
 	embeddingPointer struct {
 		*Inner
