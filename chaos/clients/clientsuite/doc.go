@@ -24,7 +24,7 @@
 // short tokens, an authorizer, page reloads, a twin without keep, handlers that publish or call,
 // and an importer that sends without waiting and closes at once.
 //
-// The first run of a stage with the default limits also has a feed (random_feed.go), whose sizes,
+// The first run of every other stage with the default limits has a feed (random_feed.go). Its sizes,
 // rates and numbers of subscriptions range over orders of magnitude.
 //
 // A fault is a cut or a planned move, followed by up to three traps. A trap waits for a message,

@@ -137,9 +137,11 @@ func playBatch(
 }
 
 // hasFeed reports whether a run has a feed, which costs as much as several runs, and needs the
-// default limits.
+// default limits. Every other batch has one, so that each scene gets it in every other round.
 func (b *randomBatch) hasFeed(seed uint64) bool {
-	return seed%runsPerBatch == 0 && b.stage.bufferSize == ""
+	batch := seed / runsPerBatch
+	round := batch / uint64(len(scenes))
+	return seed%runsPerBatch == 0 && (batch+round)%2 == 0 && b.stage.bufferSize == ""
 }
 
 // play lets all runs connect, and then plays them together with the scene.

@@ -100,7 +100,7 @@ func newApplication(r *randomRun) *application {
 		}
 	}
 	for _, feature := range []string{featureTwin, featureRelays} {
-		if r.oneIn(3) {
+		if r.oneIn(4) {
 			a.features = append(a.features, feature)
 		}
 	}
