@@ -222,7 +222,9 @@
 //   - Every crash causes a notice, because the peers cannot know what the node accepted last.
 //     Faults that overlap can cause any notice.
 //   - A crash causes evicted for a large event whose parts no replica has received yet. The source
-//     has not acknowledged that event, unless the replica runs release 0.13 (large.go).
+//     has not acknowledged that event, unless the replica runs release 0.13 (large.go). Its retry
+//     still arrives. Exception: later events of its publisher have arrived from the replica, because
+//     the crash was not confirmed or a budget is below the largest frame (large_retries.go).
 //   - Peers confirm a crash when the node's address refuses a connection. If a node of another
 //     cluster takes the address first, the notice is unreachable instead of crashed.
 //   - With two nodes, the events of a stopped node remain only on its peer. If that peer crashes

@@ -39,14 +39,6 @@ func (r *SessionReader) reportPlaceholder(id uint64) {
 	r.eventsSinceLastPosition = maxEventsBetweenPositions
 }
 
-// mayGetRetry reports whether the publisher of a replayed placeholder may publish it again, because
-// its source is lost. The placeholder must then not count as delivered in its sequence.
-func (r *SessionReader) mayGetRetry(f *wire.Frame, id uint64) bool {
-	s := r.store
-	return f.Flags&wire.FlagOnceSequence != 0 && s.IsLost(s.currentDelivery.sourceFeed.Source) &&
-		!s.HasPassed(r, f.Key()) && !r.AlreadyReceived(id, f.ID)
-}
-
 // readableFrame returns the record's frame, or its placeholder while parts are missing.
 func (r *publicationRecord) readableFrame() []byte {
 	if r.placeholderBytes > 0 {

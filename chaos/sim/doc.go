@@ -163,8 +163,8 @@
 //   - Responses. The rule is not checked for 10 s after a fault, or if a node has counted a
 //     timeout during the scene. No node may count one in a run with no fault or one at a time,
 //     apart from held packets, large events and slow starts.
-//   - Load. A crash may cause evicted in place of a large event that its node had not acknowledged,
-//     although the publisher retries it.
+//   - Load. A crash may cause evicted for a large event that its node had not acknowledged,
+//     although its retry arrives.
 //   - Replays. Two publishers' events may be swapped if they are closer than the page's wait for
 //     its first event, or if its node has counted a limit of a replay. The rule is not checked
 //     after a gap notice, or for 10 s after a fault. A batch prints how often the replays have

@@ -20,8 +20,8 @@ import (
 //   - It gets all events, and neither client gets a gap notice other than crashed after a crash.
 //     Exceptions: the partition lasts 25 s or longer, or a fault other than a rolling restart meets
 //     more than maxReplayedLoadBytes. A subscription that starts in a partition may get no_start.
-//   - A crash may also cause evicted in place of the unacknowledged large events, of which a replica
-//     can have only a placeholder (broker/eventstore/large.go).
+//   - A crash may also cause evicted for the unacknowledged large events, of which a replica can
+//     have only a placeholder (broker/eventstore/large.go). Their retries must still arrive.
 //   - Ten times the subscriptions take at most twelve times the bytes.
 
 const (
@@ -330,10 +330,7 @@ func (s *loadScene) mayHavePlaceholder() bool {
 
 // isMissing reports whether the reader must still get an event.
 func (s *loadScene) isMissing(e *loadEvent) bool {
-	if e.reachedReader || (s.reader.hasGap && e.mayBePlaceholder) {
-		return false
-	}
-	return e.reachedTwin || !s.reader.hasGap || s.isEverythingPromised()
+	return !e.reachedReader && (e.reachedTwin || !s.reader.hasGap || s.isEverythingPromised())
 }
 
 // onGap checks a gap notice.

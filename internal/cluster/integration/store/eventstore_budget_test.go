@@ -126,3 +126,26 @@ func TestRetryReplacesThePlaceholderOfACrashedNode(t *testing.T) {
 
 	sub.has("1 2 3", "evicted b t", "crashed b t")
 }
+
+func TestLaterEventsDoNotDisplaceTheRetryOfAPlaceholder(t *testing.T) {
+	t.Parallel()
+	w := newDistantWorld(t)
+	sub := w.subscriber("a", "t")
+	pub := &oncePublisher{w: w}
+	pub.connect("b")
+	sub.close()
+
+	pub.publish("t", 1)
+	pub.emit("t", 2, 8<<20)
+	pub.emit("t", 3, 0)
+	w.Advance(2 * roundTrip)
+	w.Kill(w.node("b"))
+	w.Advance(time.Second)
+	sub.connect("a")
+
+	pub.session = nil
+	pub.connect("a")
+	pub.publish("t", 2, 3, 4)
+
+	sub.has("1 2 3 4", "evicted b t", "crashed b t")
+}
