@@ -63,7 +63,7 @@
 //     cluster.retain or because the peer was forgotten.
 //   - It can include events that have arrived without an acknowledgement, or that a filter would
 //     have withheld, and it also closes sessions that have subscribed since the loss.
-//   - There is no report if the sender exits first, if either node runs 0.12, or if the sender has
+//   - There is no report if the sender exits first, or if the sender has
 //     not known of the subscription. Later events can arrive before the close.
 //
 // # Wrong clocks
