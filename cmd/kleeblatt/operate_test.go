@@ -102,13 +102,14 @@ func TestOperateBySocket(t *testing.T) {
 	if out := does(t, "reload"); !strings.Contains(out, "The node reloaded") {
 		t.Errorf("reload prints %q", out)
 	}
-	started, err := config.Parse(nil)
+	const gossip = "--gossip=127.0.0.1:0" // the node's own, or the first rules would need a restart
+	started, err := config.Parse([]string{gossip})
 	if err != nil {
 		t.Fatal(err)
 	}
 	reload.New(reload.Config{Node: n, StartupConfig: &started, Log: slog.New(slog.DiscardHandler),
 		ReadConfig: func() (config.Config, error) {
-			return config.Parse([]string{"--history", "realm1,room", "--unlisted-roles", "refuse"})
+			return config.Parse([]string{gossip, "--history", "realm1,room", "--unlisted-roles", "refuse"})
 		}})
 	if out := does(t, "reload"); !strings.Contains(out, "realms, history") || !strings.Contains(out, "\nwarning: ") {
 		t.Errorf("a reload with a warning prints %q", out)

@@ -93,7 +93,14 @@ func TestOpenNodeServesOnlyItsMachine(t *testing.T) {
 func TestVisitorsAreAdmittedWithLoginsRulesOrInsecure(t *testing.T) {
 	t.Parallel()
 	const listen = "listen: [ws://127.0.0.1:0/ws]\n"
-	n := run(t, embedderSettings{}, "--listen", "ws://127.0.0.1:0/ws")
+	n := run(
+		t,
+		embedderSettings{},
+		"--listen",
+		"ws://127.0.0.1:0/ws",
+		"--cluster-key-file",
+		configFile(t, "a-cluster-key-of-enough-bytes"),
+	)
 	settle(t, n)
 
 	for _, step := range []struct {
