@@ -58,6 +58,8 @@ type Node struct {
 
 // Client is a connection, with or without a session, and the messages that it has received.
 type Client struct {
+	leavesRequests bool // the client has disconnected while its inbox had messages
+
 	Name        string
 	Node        *Node
 	WorkerIndex int
@@ -448,6 +450,9 @@ func (n *Node) execEffect(index int, e *session.Effect) {
 
 func (n *Node) sendToClient(id session.Conn, b []byte) {
 	conn := n.Cluster.conns[id]
+	if conn.leavesRequests {
+		return // the session outlasts its connection to handle them, and the transport drops the responses
+	}
 	if conn.Closed {
 		n.Cluster.T.Errorf("%s: a message behind the last one: %x", conn.Name, b)
 		return
@@ -656,6 +661,7 @@ func (c *Client) FormatReceived(kind string, msg []byte) string {
 func (c *Cluster) Disconnect(conn *Client) {
 	if !conn.Disconnected {
 		conn.Disconnected = true
+		conn.leavesRequests = !conn.Closed && conn.Node.Workers[conn.WorkerIndex].HasQueuedMessages(conn.ID)
 		conn.Closed = true
 		conn.Node.Feed(conn.WorkerIndex, worker.Input{Kind: worker.InClosed, Conn: conn.ID})
 	}
