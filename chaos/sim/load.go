@@ -296,7 +296,7 @@ func (s *loadScene) partition() {
 // disconnect keeps either client away for less than resume_grace.
 func (s *loadScene) disconnect() {
 	w := s.world
-	d := time.Duration(w.randomMagnitude(int(10*time.Millisecond), int(28*time.Second)))
+	d := time.Duration(w.randomMagnitude(10_000, 28_000_000)) * time.Microsecond
 	pickRandom(w.random, []*loadClient{s.writer, s.reader}).stayAway(d)
 
 	s.feed(d)
