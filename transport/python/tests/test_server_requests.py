@@ -18,6 +18,9 @@ import pytest
 from kleeblatt.server import Backend, BridgeError, PublishAllError
 from kleeblatt.testing import Cluster
 
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>; rel=preload\r\n\r\n"
+
 
 class Handler(http.server.BaseHTTPRequestHandler):
     """A bridge that returns an event's first argument as its id. The server's `faults` apply to its next requests."""
@@ -34,9 +37,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if fault == "close before":
             return
         if self.headers["Expect"] and fault != "ignore expect":
-            super().handle_expect_100()
+            self.wfile.write(self.server.before_body)
 
         body = self.rfile.read(int(self.headers["Content-Length"]))
+        if body:
+            self.wfile.write(self.server.after_body)
         if len(body) > self.server.limit:
             self.respond(413, "")
         elif body:
@@ -63,6 +68,8 @@ def bridge():
         server.faults = []
         server.requests = []
         server.limit = 1 << 20
+        server.before_body = CONTINUE
+        server.after_body = b""
         thread = threading.Thread(target=server.serve_forever, args=[0.01])
         thread.start()
         yield server
@@ -175,6 +182,25 @@ def test_unusable_connection_causes_neither_a_failure_nor_a_duplicate(bridge, li
 
     assert [request["args"] for request in bridge.requests] == [[0], [1], [2]]
     assert connects.call_count == connections
+
+
+@pytest.mark.parametrize(
+    ("before_body", "after_body"),
+    [
+        (CONTINUE * 2, b""),
+        (CONTINUE, CONTINUE),
+        (HINTS + CONTINUE + HINTS, HINTS + CONTINUE + HINTS),
+        (b"HTTP/1.1 100\r\n\r\n", b""),
+        (CONTINUE + b"HTTP/1.1 100 Continue\r\nVia: " + b"x" * 5000 + b"\r\n\r\n", b""),
+    ],
+    ids=["twice", "second after the body", "other statuses", "no reason", "several reads"],
+)
+def test_interim_responses_cost_no_connection(bridge, live, connects, before_body, after_body):
+    bridge.before_body = before_body
+    bridge.after_body = after_body
+
+    assert [live.publish("app.a", i, timeout=60)["id"] for i in range(3)] == [0, 1, 2]
+    assert connects.call_count == 1
 
 
 def test_request_that_has_arrived_on_a_kept_connection_is_not_repeated(bridge, live):

@@ -9,11 +9,12 @@ import contextlib
 import functools
 import os
 import re
+import socket
 import ssl
 import time
 from collections import deque
 from collections.abc import Mapping
-from http.client import HTTPConnection, HTTPSConnection
+from http.client import HTTPConnection, HTTPResponse, HTTPSConnection
 from typing import Any, NamedTuple
 from urllib.parse import SplitResult
 
@@ -25,7 +26,11 @@ MAX_CONTINUE_TIMEOUT = 1
 # How long no connection is kept to a server that has not responded to Expect, so that few requests wait for it.
 NO_REUSE_TIME = 60
 
-_CONTINUE = re.compile(rb"HTTP/1\.1 100 [^\r\n]*\r\n([^\r\n]+\r\n)*\r\n")
+# The limit of all interim responses that precede the body of a request.
+MAX_INTERIM_BYTES = 1 << 16
+
+_INTERIM_STATUS = re.compile(rb"HTTP/1\.[01] (1\d\d)\b")
+_END_OF_HEAD = re.compile(rb"\n\r?\n")
 
 _default_ssl_context = functools.cache(ssl.create_default_context)
 
@@ -34,6 +39,43 @@ class _Idle(NamedTuple):
     connection: HTTPConnection
     process: int
     expires: float
+
+
+class _FinalResponse(HTTPResponse):
+    """Skips all interim responses, such as "103 Early Hints". Its base class skips only "100 Continue"."""
+
+    def begin(self) -> None:
+        super().begin()
+        while self.status < 200:
+            # `begin` reads a head only if it has none yet.
+            self.headers = None  # type: ignore[assignment]
+            super().begin()
+
+
+def _await_continue(sock: socket.socket, timeout: float) -> bool:
+    """Reports whether the server asks for the body. If so, no part of a response has been read without the rest.
+
+    A proxy can send its own "100 Continue" as well as the node's, and other interim responses before them.
+    """
+    deadline = time.monotonic() + timeout
+    received = b""
+    start = 0
+    has_continue = False
+    while not has_continue or start < len(received):
+        if end := _END_OF_HEAD.search(received, start):
+            status = _INTERIM_STATUS.match(received, start)
+            if not status:
+                return False
+            has_continue |= status[1] == b"100"
+            start = end.end()
+            continue
+
+        sock.settimeout(max(deadline - time.monotonic(), 0.001))
+        data = sock.recv(4096)
+        received += data
+        if not data or len(received) > MAX_INTERIM_BYTES:
+            return False
+    return True
 
 
 def _send_head(connection: HTTPConnection, path: str, headers: Mapping[str, str]) -> None:
@@ -70,6 +112,7 @@ class Connections:
             if url.scheme == "https"
             else HTTPConnection(url.netloc)
         )
+        connection.response_class = _FinalResponse
         connection.timeout = max(deadline - time.monotonic(), timeout / 2)
         try:
             _send_head(connection, path, headers)
@@ -99,7 +142,7 @@ class Connections:
         try:
             connection.sock.settimeout(timeout)
             _send_head(connection, path, {**headers, "Expect": "100-continue"})
-            if _CONTINUE.fullmatch(connection.sock.recv(4096)):
+            if _await_continue(connection.sock, timeout):
                 return connection
         except OSError as error:
             if isinstance(error, TimeoutError):
