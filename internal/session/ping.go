@@ -9,15 +9,11 @@ const (
 	HeartbeatSubscriptionID = 2
 )
 
-// PythonAgent is the agent in the HELLO of the Python client. That client sees the progress of a
-// large message, so it does not subscribe to kleeblatt.session.on_large.
-const PythonAgent = "kleeblatt-python"
-
 func IsPingID(id uint64) bool { return id == PingSubscriptionID || id == HeartbeatSubscriptionID }
 
 // IsPing reports whether UNSUBSCRIBE is a ping, given that the session has no such subscription.
 func (t *Table) IsPing(slot uint32, id uint64) bool {
-	return IsPingID(id) && (t.BySlot[slot].WantsLargeMessageNotice || t.OfPython.Has(slot))
+	return IsPingID(id) && (t.BySlot[slot].WantsLargeMessageNotice || t.OfOwnClient.Has(slot))
 }
 
 // HeartbeatEffect returns the effect of a ping on the heartbeats of its connection.

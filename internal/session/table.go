@@ -18,7 +18,6 @@ type Table struct {
 	Receivers      []Receiver
 	ClientNetworks []uint32   // by slot; see ClientNetworkOf
 	OfBridge       AgentMarks // the sessions of the HTTP bridge
-	OfPython       AgentMarks // the sessions of the Python client
 	OfOwnClient    AgentMarks // the sessions of any of kleeblatt's clients
 	InProcess      AgentMarks // the sessions of the embedding program's own clients
 	Movable        AgentMarks // the sessions whose client can move to another node

@@ -17,6 +17,18 @@ func joinAsAgent(b *routertest.Bench, agent string) {
 	b.FeedMessage(1, fmt.Appendf(nil, `[1,"r",{"agent":%q,"roles":{"subscriber":{}}}]`, agent))
 }
 
+func TestClientWithTheNameOfItsProgramCanPing(t *testing.T) {
+	b := routertest.NewBench(t, 1)
+	b.Step(worker.Input{Kind: worker.InOpened, Conn: 1, Serializer: wamp.JSON})
+	b.FeedMessage(1, []byte(`[1,"r",{"agent":"orders",`+
+		`"roles":{"subscriber":{"features":{"x_stored_value":true,"x_limit_changes":true}}}}]`))
+
+	effects := b.FeedMessage(1, []byte(`[34,7,2]`))
+	if effects[0].Kind != session.FxSetHeartbeats {
+		t.Errorf("the ping gave the effects %+v, want the start of heartbeats", effects)
+	}
+}
+
 func TestPingStartsAndStopsHeartbeats(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	joinAsAgent(b, "kleeblatt-python")

@@ -51,7 +51,7 @@ func (h *Hello) TakesGoodbyeAsFinal() bool {
 	return false
 }
 
-// IsFromOwnClient reports whether one of kleeblatt's clients has sent h. A Go program may set its
+// IsFromOwnClient reports whether one of kleeblatt's clients has sent h. A program may set its
 // own agent, so its client is recognised by the features that it has announced since release 0.13.
 // The sidecar passes on its program's agent and features.
 func (h *Hello) IsFromOwnClient() bool {

@@ -15,6 +15,7 @@ type PlainOption = "wait" | "background" | "onstatus" | "onnotrecorded" | "signa
 export interface Config extends Pick<api.Options, PlainOption> {
   urls: string[];
   realm: string;
+  agent: string;
   auth: api.Auth;
   codec: Codec;
   timing: Timing;
@@ -89,6 +90,7 @@ export function parseConfig(args: any[]): Config {
     ...options,
     urls,
     realm: options.realm ?? "realm1",
+    agent: options.agent || "kleeblatt.js",
     auth,
     codec: serializer === "json" ? json : msgpack,
     timing: Object.assign(new Timing(), rawOptions?.[timingKey]),

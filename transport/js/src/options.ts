@@ -141,6 +141,7 @@ export const connectOptions = new OptionSchema(
   "connect(urls",
   {
     realm: string,
+    agent: string,
     auth: local("an object", (value) => typeof value === "object" || !value),
     serializer: anything,
     wait: flag,

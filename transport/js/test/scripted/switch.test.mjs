@@ -24,6 +24,16 @@ async function counting(c, options = {keep: true}) {
 }
 
 const tests = {
+  async "each node learns the program's name"(c) {
+    const {session} = await open(c, {agent: "orders/2.0"});
+
+    c.cut(c.nodes[0]);
+    await until(() => session.url === c.urls[1], "the next node");
+
+    const agents = c.nodes.slice(0, 2).map((node) => heard(node, 1)[0][2].agent);
+    assert.deepEqual(agents, ["orders/2.0", "orders/2.0"]);
+  },
+
   async "each event comes once, in order, although the line breaks"(c) {
     const {session, statuses, got, stop} = await counting(c);
 

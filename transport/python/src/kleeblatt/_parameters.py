@@ -20,6 +20,8 @@ INVOKE_POLICIES = ("single", "roundrobin", "random", "first", "last")
 class ConnectOptions(TypedDict, total=False):
     realm: str
     """The realm to join. Default: "realm1"."""
+    agent: str
+    """The program's name, which operators see in `kleeblatt sessions`. Default: "kleeblatt-python"."""
     auth: Auth | None
     """The credentials. Without them the session is anonymous."""
     serializer: Literal["msgpack", "json"]
@@ -122,6 +124,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
     return Settings(
         urls=checked_urls,
         realm=_checks.text("realm", given.get("realm", "realm1")),
+        agent=_checks.text("agent", given.get("agent", "")) or "kleeblatt-python",
         auth=given.get("auth"),
         serializer=_checks.choice("serializer", given.get("serializer", "msgpack"), ("msgpack", "json")),
         wait=_checks.flag("wait", given.get("wait", False)),

@@ -65,3 +65,4 @@ class Settings:
     proxies: Mapping[str, Proxy] = field(default_factory=dict)
     backpressure: bool = True
     hide_errors: bool = True
+    agent: str = "kleeblatt-python"
