@@ -288,7 +288,7 @@ func (c *loadClient) publishOn(x *loadSession) {
 
 func (c *loadClient) runPublisher() {
 	for x := c.publishing; x != nil; {
-		next, ok := c.publisher.Next()
+		next, ok := c.publisher.Next(time.Duration(c.world.now))
 		if !ok {
 			return
 		}
@@ -296,7 +296,7 @@ func (c *loadClient) runPublisher() {
 		e := next.Key
 		serializer := x.conn.serializer
 		id := x.addRequest(func(m *codec.Message) {
-			c.publisher.OnPublished(x.id, e, codec.ReceiptFromDetails(serializer, m.Dict))
+			c.publisher.OnPublished(x.id, e, codec.ReceiptFromDetails(serializer, m.Dict), time.Duration(c.world.now))
 			c.runPublisher()
 		})
 		options := &codec.PublishOptions{

@@ -265,8 +265,13 @@ func (c *Client) sendDuePublications(mayLinger bool) {
 	q := &c.publications
 	q.signalProgress()
 
+	if !q.HasUnsent() {
+		return
+	}
+
 	s := c.activeSession
-	for next, ok := q.Next(); ok; next, ok = q.Next() {
+	now := c.now()
+	for next, ok := q.Next(now); ok; next, ok = q.Next(now) {
 		pub := next.Key
 		pub.firstSession = cmp.Or(pub.firstSession, s.sessionNumber)
 		pub.lastSession = s.sessionNumber
@@ -326,7 +331,7 @@ func (s *session) onPublishResponse(pub *publication, m *codec.Message, err erro
 		final = q.Remove(pub)
 	case err == ErrLost: // the next session repeats the publication
 	case err == nil:
-		final = q.OnPublished(s.sessionNumber, pub, receipt)
+		final = q.OnPublished(s.sessionNumber, pub, receipt, c.now())
 	case errors.Is(err, ErrTooLarge):
 		final = q.OnSendFailed(s.sessionNumber, pub)
 	default:

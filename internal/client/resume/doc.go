@@ -32,6 +32,11 @@
 // they are acknowledged, and resends them in order in the next session. The first one carries the
 // latest receipt (the x_receipt token of a PUBLISHED).
 //
+// It also remembers the latest acknowledged publications, because they may have reached only nodes
+// that the next session's node cannot reach. [Publisher.CheckUnconfirmed] asks that node, and
+// [Publisher.OnUnconfirmed] queues them again under their old numbers, so that nodes that have them
+// drop the duplicates.
+//
 // # Members
 //
 // [Members] is a client's list of the members of a topic. It turns the list that follows each

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"kleeblatt/internal/wamp"
 )
@@ -12,6 +13,7 @@ import (
 type publisherTest struct {
 	*testing.T
 	Publisher[string]
+	now time.Duration
 }
 
 func (p *publisherTest) add(keys ...string) {
@@ -26,8 +28,11 @@ func (p *publisherTest) add(keys ...string) {
 func (p *publisherTest) expect(want string) {
 	p.Helper()
 	got := ""
-	for pub, ok := p.Next(); ok; pub, ok = p.Next() {
-		got += fmt.Sprint(pub)
+	for pub, ok := p.Next(p.now); ok; pub, ok = p.Next(p.now) {
+		got += fmt.Sprintf("{%s %d %s}", pub.Key, pub.OnceSeq, pub.AfterReceipt)
+		if pub.RepeatMillis != 0 {
+			got += fmt.Sprintf("+%d", pub.RepeatMillis)
+		}
 	}
 	if got != want {
 		p.Fatalf("sent %s, want %s", got, want)
@@ -46,7 +51,7 @@ func reconnected(t *testing.T) *publisherTest {
 	p.Pause()
 	p.add("d")
 	p.expect("")
-	if !p.OnPublished(1, "a", "r1") {
+	if !p.OnPublished(1, "a", "r1", 0) {
 		t.Error("a response after Pause does not count")
 	}
 	if failed := p.StartSession(2, true); failed != nil {
@@ -58,10 +63,10 @@ func reconnected(t *testing.T) *publisherTest {
 
 func TestRepeatsInOrderAfterTheReceipt(t *testing.T) {
 	p := reconnected(t)
-	if p.OnPublished(1, "b", "stale") || p.OnPublishError(1, "c", wamp.ErrUnavailable) {
+	if p.OnPublished(1, "b", "stale", 0) || p.OnPublishError(1, "c", wamp.ErrUnavailable) {
 		t.Error("a response of the old session counts")
 	}
-	p.OnPublished(2, "b", "r2")
+	p.OnPublished(2, "b", "r2", 0)
 	p.expect("{c 3 }{d 4 }")
 	if !p.OnPublishError(2, "c", wamp.ErrInvalidArgument) {
 		t.Error("an error is not final")
@@ -89,7 +94,7 @@ func TestFirstPublicationOfASessionFails(t *testing.T) {
 
 	p = reconnected(t)
 	p.Remove("b")
-	p.OnPublished(2, "b", "r2")
+	p.OnPublished(2, "b", "r2", 0)
 	p.expect("{c 3 }{d 4 }")
 }
 

@@ -1,0 +1,107 @@
+package resume
+
+import (
+	"testing"
+	"time"
+)
+
+// acknowledged returns a publisher whose session 1 has acknowledged a, b and c at the seconds 1, 2
+// and 3, and has left d open. Session 2 has called for the unconfirmed ones at the second 5.
+func acknowledged(t *testing.T) *publisherTest {
+	p := &publisherTest{T: t}
+	p.StartSession(1, true)
+	p.add("a", "b", "c", "d")
+	p.expect("{a 1 }{b 2 }{c 3 }{d 4 }")
+	for i, key := range []string{"a", "b", "c"} {
+		p.OnPublished(1, key, "r"+key, time.Duration(i+1)*time.Second)
+	}
+
+	p.now = 5 * time.Second
+	p.StartSession(2, true)
+	if receipt, mustCall := p.CheckUnconfirmed(p.now); receipt != "rc" || !mustCall {
+		t.Fatalf("CheckUnconfirmed returned %q and %v, want the latest receipt and true", receipt, mustCall)
+	}
+	p.expect("")
+	return p
+}
+
+func TestUnconfirmedPublicationsAreRepeated(t *testing.T) {
+	p := acknowledged(t)
+
+	// Only b matches, but c has to follow it.
+	p.OnUnconfirmed(2, []Unconfirmed{{LastOnceSeq: 1, Within: time.Second}, {LastOnceSeq: 2, Within: 3 * time.Second}})
+	p.expect("{b 2 rc}+5000")
+	p.OnPublished(2, "b", "r2", p.now)
+	p.expect("{c 3 }+5000{d 4 }")
+
+	// The second acknowledgement of b counts, and c is still a repeat.
+	p.now = 6 * time.Second
+	p.StartSession(3, true)
+	p.CheckUnconfirmed(p.now)
+	p.OnUnconfirmed(3, []Unconfirmed{{LastOnceSeq: 9, Within: time.Second}})
+	p.expect("{b 2 r2}+6000")
+	p.OnPublished(3, "b", "r3", p.now)
+	p.expect("{c 3 }+6000{d 4 }")
+
+	// A router without x_repeat would pass the option on to subscribers.
+	p.StartSession(4, true)
+	p.expect("{c 3 r3}")
+}
+
+func TestConfirmedPublicationsAreNotRepeated(t *testing.T) {
+	p := acknowledged(t)
+
+	p.OnUnconfirmed(1, []Unconfirmed{{LastOnceSeq: 9, Within: time.Minute}})
+	p.expect("")
+	p.OnUnconfirmed(2, nil)
+	p.expect("{d 4 rc}")
+
+	p.StartSession(3, true)
+	if _, mustCall := p.CheckUnconfirmed(3*time.Second + MaxRememberedAge + 1); mustCall {
+		t.Error("the publisher calls although all acknowledgements are too old")
+	}
+}
+
+func TestRepeatsKeepTheOrderOfTheirNumbers(t *testing.T) {
+	p := &publisherTest{T: t}
+	p.StartSession(1, true)
+	p.add("a", "b", "c")
+	p.expect("{a 1 }{b 2 }{c 3 }")
+	p.OnPublished(1, "c", "r", 0)
+	p.OnPublished(1, "a", "r", 0)
+
+	p.StartSession(2, true)
+	p.CheckUnconfirmed(0)
+	p.OnUnconfirmed(2, []Unconfirmed{{LastOnceSeq: 3, Within: time.Second}})
+
+	p.expect("{a 1 r}+1")
+	p.OnPublished(2, "a", "r", 0)
+	p.expect("{b 2 }{c 3 }+1")
+}
+
+func TestLimitsOfRememberedPublications(t *testing.T) {
+	const total = 3 * MaxRememberedCount
+	for size, want := range map[int]int{1: MaxRememberedCount, 1<<20 - overheadBytes: 4, MaxRememberedBytes: 0} {
+		var p Publisher[int]
+		p.StartSession(1, true)
+		for i := range total {
+			p.Add(i, size)
+			p.Next(0)
+			p.OnPublished(1, i, "r", 0)
+		}
+
+		p.StartSession(2, true)
+		p.CheckUnconfirmed(0)
+		got := p.OnUnconfirmed(2, []Unconfirmed{{LastOnceSeq: total, Within: time.Second}})
+
+		if got != want {
+			t.Errorf("repeated %d publications of %d bytes, want %d", got, size, want)
+		}
+		if oldest, ok := p.Oldest(); ok && oldest != total-want {
+			t.Errorf("the repeats of %d bytes start at %d, want %d", size, oldest, total-want)
+		}
+		if err := p.Add(-1, MaxUnacknowledgedBytes-overheadBytes); err != nil {
+			t.Errorf("add a publication behind the repeats: %v", err)
+		}
+	}
+}
