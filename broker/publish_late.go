@@ -6,6 +6,7 @@ import (
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/session"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 )
 
 // Ordinary subscribers get the x_once events that a reconnected publisher has overtaken late. But a
@@ -68,7 +69,8 @@ func hasLaterRetainedEvent(b *Broker, slot uint32, id uint64, f *wire.Frame) boo
 // versionOf returns the version of a publication with retain. A retry whose publisher has already
 // retained a later value counts as older than that one. Otherwise a client that has got that value
 // in an earlier session would take the retry for news, and go back.
-func (b *Broker) versionOf(f *wire.Frame, realm *route.Realm) uint64 {
+func (b *Broker) versionOf(slot uint32, f *wire.Frame, o *codec.Options) uint64 {
+	realm := b.core.Sessions.BySlot[slot].Realm
 	if f.Flags&wire.FlagOnceSequence != 0 && f.Filter.Has == 0 {
 		e := realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
 
@@ -78,5 +80,28 @@ func (b *Broker) versionOf(f *wire.Frame, realm *route.Realm) uint64 {
 			return e.Clock - 1
 		}
 	}
-	return b.core.Config.Realms.NextVersion(b.core.Now)
+
+	version := b.core.Config.Realms.NextVersion(b.core.Now)
+	if f.Flags&wire.FlagOnceSequence != 0 && o.Has&codec.OptRepeat != 0 {
+		return b.versionOfRepeat(slot, f, route.VersionBefore(version, min(o.Repeat, maxRepeatMillis)))
+	}
+	return version
+}
+
+// maxRepeatMillis limits the value of x_repeat. It is far above what a client remembers.
+const maxRepeatMillis = 3_600_000
+
+// versionOfRepeat returns the version of a repeated publication, given an estimate of the
+// original's. The estimate is inexact, so it is raised above the publisher's earlier values.
+func (b *Broker) versionOfRepeat(slot uint32, f *wire.Frame, estimate uint64) uint64 {
+	p := b.eventRecovery.onceSequencesBySlot[slot]
+	version := max(estimate, p.lastRepeatVersion+1)
+
+	e := b.core.Sessions.BySlot[slot].Realm.Retained().Get(wamp.UnsafeString(f.URI), &f.Filter)
+	if earlier, ok := b.eventRecovery.store.PredecessorsOf(&f.Once); ok && e != nil && earlier.Contains(e.ID) {
+		version = max(version, e.Clock+1)
+	}
+
+	p.lastRepeatVersion = version
+	return version
 }

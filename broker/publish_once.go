@@ -28,6 +28,7 @@ type publisherSequences struct {
 	lastSequenceName   string
 	lastSequence       *eventstore.OnceSequence
 	continuedSequences map[string]*eventstore.OnceSequence
+	lastRepeatVersion  uint64 // the version of the last retained publication with x_repeat
 	nextRelayRequest   uint64 // the request id that follows the PostgreSQL relay's last accepted publication
 }
 
@@ -78,6 +79,10 @@ func (b *Broker) onceSequenceOf(slot uint32, o *codec.Options) (sequence *events
 	}
 	if err := p.applyReceipt(b, o.After); err != nil {
 		return nil, "options.x_after: " + err.Error() + "; publish without it"
+	}
+
+	if o.Has&codec.OptRepeat != 0 {
+		p.lastSequence.RepeatFrom(o.OnceNumber)
 	}
 
 	if p.continuedSequences == nil {

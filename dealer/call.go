@@ -109,6 +109,8 @@ func (d *Dealer) OnCall(slot uint32, m *codec.Message) {
 	c.Since = d.core.CurrentInput.ReceivedAt
 	c.Key = o.RKey
 	c.PrefersLocal = s.Role.IsForPages
+	// A backend that calls over HTTP can try another node.
+	c.HasFallback = o.Fallback || (d.core.Peers.Minority != 0 && d.core.Sessions.OfBridge.Has(slot))
 	if hit && cached.trafficCounters.IsValid() {
 		c.Tag = cached.trafficCounters.BeginCall()
 	} else {
@@ -212,6 +214,11 @@ func (d *Dealer) routeCall(c *inflight.Call, f *wire.Frame, r *procedures.Regist
 				d.failWithoutCallee(c, f, reason)
 				return
 			}
+		}
+
+		if c.HasFallback && callee.Node != 0 && !d.core.Peers.Linked.Has(callee.Node) {
+			f.Tried = append(f.Tried, callee.Session)
+			continue
 		}
 
 		if callee.Node != 0 && d.core.Quarantine.CoversSession(uint32(c.Caller)) {
@@ -323,6 +330,11 @@ func (d *Dealer) failWithoutCallee(c *inflight.Call, f *wire.Frame, reason uint8
 		text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",
 			"all callees report that they are unavailable; try again later")
 		d.endCallWithError(c, wamp.ErrNoAvailableCallee, text)
+	case d.core.Peers.Minority != 0:
+		d.core.Stats.Failed[session.FailedNoProcedure]++
+		text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",
+			"this node is cut off from most of its cluster, and reaches no callee; try another node")
+		d.endCallWithCause(c, wamp.ErrNoSuchProcedure, text, wamp.CauseCutOff)
 	default:
 		d.core.Stats.Failed[session.FailedNoProcedure]++
 		text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",

@@ -46,7 +46,7 @@ func (d *Dealer) pickCalleeByKey(
 		d.endCallWithError(c, wamp.ErrUnavailable, text)
 	case owner == nil:
 		d.failWithoutCallee(c, f, reason)
-	case !d.core.Peers.IsReachable(owner.Node):
+	case !d.core.Peers.IsReachable(owner.Node) && !c.HasFallback:
 		d.core.Stats.Failed[session.FailedNodeLost]++
 		text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",
 			"the callee that owns this rkey is on an unreachable node, so the call was not sent; try again later")

@@ -21,6 +21,7 @@ const (
 	purposeSessionsProof
 	purposeReceiptProof
 	purposePublicationID
+	purposeSessionToken
 )
 
 const signatureBytes = 16

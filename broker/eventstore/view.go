@@ -63,6 +63,8 @@ type Node struct {
 	Slot      uint8 // the node's index among this node's peers
 	Up        bool  // the node can be reached through Slot
 	DownSince int64 // when the node became unreachable; meaningful only if it is not Up
+	// ContactAt is when a node that is not Up has last responded, or 0 if only peers have met it.
+	ContactAt int64
 	Started   int64 // when the node started, on the local clock
 
 	// Resets counts the times that frames between the two nodes were lost.

@@ -32,6 +32,7 @@ type Call struct {
 
 	State           CallState // whether the caller has canceled with mode kill; set by Cancel
 	PrefersLocal    bool      // the call goes to a [Callee.Preferred] first
+	HasFallback     bool      // the call skips callees whose node is not responding
 	ReceiveProgress bool      // the caller requested progressive results
 	Progressive     bool      // the caller will send more CALL messages with this request ID
 	// Offered is true while a progressive call has been sent to a callee that has not accepted it

@@ -78,6 +78,10 @@ const (
 	// Op.Session can survive a crash of this node.
 	OpTestamentsPublished
 
+	// OpSessionReplaced reports that the client of Op.Session, a session of another node, has moved
+	// here.
+	OpSessionReplaced
+
 	// OpAwaitCommit requests worker.InCommitted, with the serial in Op.Session, once the worker's
 	// earlier changes are on disk.
 	OpAwaitCommit

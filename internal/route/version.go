@@ -24,6 +24,11 @@ func (r *Realms) NextVersion(now int64) uint64 {
 	return r.hybridClock.advance((micros/1e3)<<HybridClockCounterBits|(micros%1e3)<<versionStepBits, versionStepBits)
 }
 
+// VersionBefore returns the version from some milliseconds before the given one.
+func VersionBefore(version, millis uint64) uint64 {
+	return version - min(millis<<HybridClockCounterBits, version/2)
+}
+
 // ParseRetainedEvent decodes the publication of a stored event into f, with its version.
 func ParseRetainedEvent(f *wire.Frame, e *topics.RetainedEvent) error {
 	err := f.Parse(wamp.UnsafeBytes(e.Body))

@@ -92,6 +92,17 @@ func (c *Core) AbortSession(slot uint32, reason, message string) {
 	c.EmitEffect(Effect{Kind: FxClose, Conn: r.Conn, Text: message})
 }
 
+// RefuseSearch aborts a login whose client looks for a node that reaches more nodes than this one.
+// That is no failure, so it is not logged.
+func (c *Core) RefuseSearch(slot uint32) {
+	const message = "this node reaches too few other nodes (details.x_reach_above); try another one"
+	r := &c.Sessions.Receivers[slot]
+	at := len(c.Arena)
+	c.Arena = codec.AppendAbort(c.Arena, r.Serializer, wamp.ErrUnavailable, message)
+	c.Send(slot, at, true)
+	c.CloseConnection(slot)
+}
+
 // CloseConnection closes the connection without sending a message.
 func (c *Core) CloseConnection(slot uint32) {
 	c.host.TerminateSession(slot, StateClosing)

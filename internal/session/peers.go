@@ -10,6 +10,13 @@ type PeerStates struct {
 	nodesWithStuckLink topics.NodeSet // the nodes whose full link has made no progress, so senders no longer wait
 	hasPauseTimer      topics.NodeSet // the nodes for which a LinkPauseTimer is set
 
+	// Linked holds the peers whose link works at the moment. A failed peer leaves it seconds before
+	// it counts as unreachable.
+	Linked topics.NodeSet
+	// Minority is how many nodes this one reaches, including itself, if it has lost more than that.
+	// Otherwise it is 0.
+	Minority int
+
 	IsLeaving [topics.MaxNodes]bool // whether each node is shutting down gracefully; 0 is this node
 
 	LateNodes topics.NodeSet      // the nodes that keep responding late

@@ -21,6 +21,8 @@ type Table struct {
 	OfOwnClient    AgentMarks // the sessions of any of kleeblatt's clients
 	InProcess      AgentMarks // the sessions of the embedding program's own clients
 	Movable        AgentMarks // the sessions whose client can move to another node
+	FollowsReach   AgentMarks // the sessions whose HELLO has wamp.DetailReachAbove
+	LeavesMinority AgentMarks // those of them whose client has searched for a better node
 
 	freeSlots      []uint32
 	ByConn         SlotIndex

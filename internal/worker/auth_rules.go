@@ -267,7 +267,8 @@ func (w *Worker) isAlwaysPermitted(a auth.Action, match wamp.Match, uri []byte) 
 	switch string(uri) {
 	case wamp.TopicPosition, wamp.TopicLarge, wamp.TopicDrain:
 		return a == auth.Subscribe && match == wamp.Exact
-	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureLast, wamp.ProcedureRenew, wamp.ProcedureGetEvents:
+	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureLast, wamp.ProcedureRenew, wamp.ProcedureGetEvents,
+		wamp.ProcedureUnconfirmed, wamp.ProcedureReplace:
 		return a == auth.Call
 	case wamp.ProcedurePresenceList, wamp.ProcedurePresenceUpdate:
 		// These procedures check the right to subscribe to their topic.
@@ -276,9 +277,8 @@ func (w *Worker) isAlwaysPermitted(a auth.Action, match wamp.Match, uri []byte) 
 		// These procedures check the permissions for their topics.
 		return a == auth.Call
 	case wamp.ProcedureFlushTestaments:
-		// A client that switches from a leaving node to another first removes its testaments on the
-		// leaving node.
-		return a == auth.Call && w.broker.IsNodeLeaving()
+		// A client that switches to another node removes its testaments on the old one.
+		return a == auth.Call && (w.broker.IsNodeLeaving() || w.core.Peers.Minority != 0)
 	}
 	return false
 }

@@ -101,6 +101,9 @@ const (
 	// (On).
 	InCommitsRequired
 	InCommitted // responds to each route.OpAwaitCommit up to the serial ID
+	// InMinority reports how many nodes this one reaches while it has lost more than that (ID), or
+	// 0 when that has ended.
+	InMinority
 )
 
 // Input is the input of one Step. Now is the loop iteration's reading of a monotonic clock, in

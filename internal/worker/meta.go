@@ -204,6 +204,8 @@ func init() {
 		{uri: wamp.ProcedureResume, maxArgumentBytes: broker.MaxResumeArgumentBytes},
 		{uri: wamp.ProcedureLast, kind: route.QueryLastEvents, parseArguments: readLastEventsArguments},
 		{uri: wamp.ProcedureFlush},
+		{uri: wamp.ProcedureUnconfirmed},
+		{uri: wamp.ProcedureReplace},
 		{uri: wamp.ProcedureRenew},
 		{uri: wamp.ProcedureAddTestament, checkPermission: (*Worker).mayAddTestament},
 		{uri: wamp.ProcedureFlushTestaments},
@@ -501,6 +503,10 @@ func (w *Worker) executeMetaCall(slot uint32, callID uint64, m *codec.Message) {
 		w.broker.OnResume(slot, callID, m)
 	case wamp.ProcedureFlush:
 		w.broker.OnFlush(slot, callID, m)
+	case wamp.ProcedureUnconfirmed:
+		w.broker.OnUnconfirmed(slot, callID, m)
+	case wamp.ProcedureReplace:
+		w.broker.OnReplace(slot, callID, m)
 	case wamp.ProcedureRenew:
 		w.onRenewToken(slot, callID, m)
 	case wamp.ProcedureAddTestament:

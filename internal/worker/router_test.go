@@ -277,6 +277,7 @@ func TestAnnouncedFeaturesHaveScenariosP26(t *testing.T) {
 		"x_presence":         {"x_presence"},
 		"x_volatile":         {"x_volatile"},
 		"x_heartbeat":        {"x_heartbeat"},
+		"x_repeat":           {"x_repeat"},
 		"x_run":              {"x_run"},
 		"x_late_response":    {"x_late_response"},
 		"event_retention":    {"RET-01", "RET-02", "RET-03", "RET-04", "RET-05", "RET-06", "RET-07"},

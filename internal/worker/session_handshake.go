@@ -109,6 +109,10 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		return
 	}
 
+	if !w.acceptsSearch(slot, &h) {
+		return
+	}
+
 	w.core.Sessions.Receivers[slot].DrainWithoutGoodbye = w.core.Config.DrainClose.AppliesToClient(realm.Strict, &h)
 	isBridge := string(h.Agent) == wamp.BridgeAgent
 	w.core.Sessions.OfBridge.Set(slot, isBridge)
@@ -253,6 +257,7 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 		Element: element,
 		More:    string(x.extraDetails),
 	})
+	w.afterWelcome(slot)
 }
 
 // admitSession counts a new session against the node's limits, or returns why the session is

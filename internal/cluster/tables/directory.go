@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/base/recent"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/route/wire"
@@ -44,8 +45,9 @@ type Directory struct {
 	orphanedTestaments []HandoffItem
 	// the number of stored testaments with the retain option, by session and topic
 	retainTestamentCounts map[sessionTopic]int
-	handoffTestaments     []*inheritedTestaments // the testaments received as handoff state, sorted by node name
-	metaEvents            *metaEvents            // derives subscription and registration events; may be nil
+	replacedSessions      recent.Map[uint64, bool] // see MarkReplaced
+	handoffTestaments     []*inheritedTestaments   // the testaments received as handoff state, sorted by node name
+	metaEvents            *metaEvents              // derives subscription and registration events; may be nil
 	realmTimers           realmTimers
 }
 

@@ -145,6 +145,10 @@ func (d *Directory) publishTestaments(node route.NodeSlot) {
 	n.testaments = nil
 }
 
+// MarkReplaced records that the client of another node's session has moved on. The session's
+// testaments are not published if that node is lost.
+func (d *Directory) MarkReplaced(session uint64) { d.replacedSessions.Put(session, true) }
+
 func (d *Directory) queueTestaments(owner Incarnation, l testamentsByID) {
 	if len(l) == 0 {
 		return
@@ -153,7 +157,9 @@ func (d *Directory) queueTestaments(owner Incarnation, l testamentsByID) {
 	all := make([]*wire.Element, 0, len(l))
 	for _, x := range l {
 		e, _ := wire.ParseElement(x.element)
-		all = append(all, &e)
+		if !d.replacedSessions.Get(e.Session) {
+			all = append(all, &e)
+		}
 	}
 	slices.SortFunc(all, func(a, b *wire.Element) int {
 		return cmp.Or(cmp.Compare(a.Realm, b.Realm), cmp.Compare(a.Session, b.Session), cmp.Compare(a.Scope, b.Scope),

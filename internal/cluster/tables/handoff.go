@@ -184,9 +184,14 @@ type inheritedTestaments struct {
 	publishAt int64
 }
 
-// EachTestament calls f for the testaments of that node's sessions, ordered by id.
+// EachTestament calls f for the testaments of that node's sessions, ordered by id. It skips those
+// of replaced sessions.
 func (d *Directory) EachTestament(node route.NodeSlot, f func(id uint64, element string)) {
-	d.sessionsByNode[node].testaments.forEach(f)
+	d.sessionsByNode[node].testaments.forEach(func(id uint64, element string) {
+		if e, _ := wire.ParseElement(element); !d.replacedSessions.Get(e.Session) {
+			f(id, element)
+		}
+	})
 }
 
 // forEach calls f for the testaments in the order of their ids. The order must be deterministic,

@@ -49,6 +49,9 @@ const (
 	// The response is empty once the receiver has published them and they can survive its crash, or
 	// 1 if it still reaches their node.
 	RequestPublishTestaments RequestKind = 27
+	// RequestSessionReplaced has the ID of a session whose client has left a node that is cut off.
+	// The response is empty.
+	RequestSessionReplaced RequestKind = 28
 
 	// RequestConnectionInfo has a session ID. The response describes that session's connection, or
 	// is empty (internal/ops/metaapi).

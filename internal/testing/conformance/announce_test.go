@@ -69,7 +69,8 @@ func TestANN_01_P26_AnnouncedFeaturesMatchImplemented(t *testing.T) {
 	announcedFeatures := map[string][]string{"broker": wamp.BrokerFeatures(), "dealer": wamp.DealerFeatures()}
 	known := map[string]bool{"broker.x_resume": true, "broker.x_presence": true, "dealer.x_run": true,
 		"broker.x_volatile":      true,
-		"dealer.x_late_response": true, "broker.x_heartbeat": true} // extensions, which have no rows
+		"dealer.x_late_response": true, "broker.x_heartbeat": true,
+		"broker.x_repeat": true} // extensions, which have no rows
 	for _, a := range announcements {
 		known[a.role+"."+a.key] = true
 		is := slices.Contains(announcedFeatures[a.role], a.key)

@@ -77,6 +77,8 @@ const (
 	OptCleared
 	OptMissing
 	OptEarly
+	OptRepeat
+	OptFallback
 )
 
 // OptFilters is the set of the six PUBLISH options that select the receivers of an event
@@ -118,6 +120,8 @@ type Options struct {
 	ForceReregister, Keep, RetainRequired bool
 	// Volatile is the PUBLISH option x_volatile. A value of another type counts as false.
 	Volatile bool
+	// Fallback is the CALL option x_fallback. A value of another type counts as false.
+	Fallback bool
 	// set in the details of an EVENT that delivers a retained event
 	Retained bool
 	// string options; Msg is the option "message", and Mode is the cancel mode
@@ -131,6 +135,8 @@ type Options struct {
 	Timeout, Concurrency, Caller, Publisher, Barrier, Newest uint64
 	// x_retain_for: the retained event's lifetime in milliseconds
 	RetainFor uint64
+	// x_repeat: the milliseconds since the original of a repeated publication
+	Repeat uint64
 	// the id of the subscription or registration that the router revokes
 	Subscription, Registration uint64
 	// the publisher sequence's name, and x_after (the receipt of an earlier publication)

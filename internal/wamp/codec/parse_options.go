@@ -22,7 +22,7 @@ var optionNames = [...]string{
 	wamp.OptionRetainFor, wamp.OptionVolatile,
 	wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
 	wamp.OptionCorrections, wamp.DetailCorrection, wamp.DetailVersion, wamp.DetailOriginal, wamp.DetailCleared,
-	wamp.OptionMissing, wamp.OptionEarly,
+	wamp.OptionMissing, wamp.OptionEarly, wamp.OptionRepeat, wamp.OptionFallback,
 }
 
 // MaxMissingTopics is the maximum length of the option x_missing.
@@ -128,6 +128,10 @@ func optionBitOf(key []byte) Opt {
 		return OptRetainFor
 	case wamp.OptionVolatile:
 		return OptVolatile
+	case wamp.OptionRepeat:
+		return OptRepeat
+	case wamp.OptionFallback:
+		return OptFallback
 	case wamp.OptionNewest:
 		return OptNewest
 	case wamp.OptionPresence:
@@ -257,6 +261,10 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		o.RetainFor = c.readUint()
 	case OptVolatile:
 		o.Volatile = c.readIsTrue()
+	case OptRepeat:
+		o.Repeat = c.readUint()
+	case OptFallback:
+		o.Fallback = c.readIsTrue()
 	case OptGetRetained:
 		o.GetRetained = c.readBool()
 	case OptRetained:

@@ -188,7 +188,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Owner,
 		[]any{string(o.Sequence), o.OnceNumber}, o.After, o.RetainRequired, o.RetainFor, o.Volatile, o.Shard,
 		o.LateResponse, o.TimedOut, o.Rotate, o.Corrections, o.Correction, o.Version, o.Original, o.Cleared,
-		o.Missing, o.Early}
+		o.Missing, o.Early, o.Repeat, o.Fallback}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
@@ -303,7 +303,7 @@ func TestOptionTable(t *testing.T) {
 			t.Errorf("the option %s and bit %d do not map to each other", name, i)
 		}
 	}
-	if OptEarly != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
+	if OptFallback != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0

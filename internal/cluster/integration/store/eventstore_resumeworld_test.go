@@ -99,6 +99,13 @@ func (w *resumeWorld) session(name string, worker int) *session {
 }
 
 func (w *resumeWorld) sessionOfAgent(name string, worker int, agent string) *session {
+	s := w.hello(name, worker, codec.HelloDetails{Agent: agent})
+	s.id = s.messages[0][1].(uint64)
+	return s
+}
+
+// hello opens a connection and sends HELLO, which the node may refuse.
+func (w *resumeWorld) hello(name string, worker int, details codec.HelloDetails) *session {
 	l := w.node(name).Loops[worker]
 	s := &session{Client: l.Connect(simtest.Serializer, w.maxMessage)}
 	if w.sessions[l] == nil {
@@ -106,10 +113,9 @@ func (w *resumeWorld) sessionOfAgent(name string, worker int, agent string) *ses
 		l.OnSend = func(to transport.ConnID, body []byte) { w.sessions[l][to].receive(body) }
 	}
 	w.sessions[l][s.Conn] = s
-	roles := simtest.Roles
-	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
-	s.Send(codec.AppendHello(nil, simtest.Serializer, "realm1", &codec.HelloDetails{Roles: roles, Agent: agent}))
-	s.id = s.messages[0][1].(uint64)
+	details.Roles = simtest.Roles
+	details.Roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
+	s.Send(codec.AppendHello(nil, simtest.Serializer, "realm1", &details))
 	return s
 }
 

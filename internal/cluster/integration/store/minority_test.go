@@ -1,0 +1,223 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// mover is a session that gets the notices of a minority.
+type mover struct {
+	*session
+	reaches []uint64
+	token   any
+}
+
+func (w *resumeWorld) mover(node string, reachAbove uint64) *mover {
+	details := codec.HelloDetails{Other: codec.Dict{{Key: wamp.DetailReachAbove, Value: reachAbove}}}
+	m := &mover{session: w.hello(node, 0, details)}
+	m.onEvent = func(subscription, _ uint64, args []any) {
+		if subscription == wamp.MinoritySubscriptionID {
+			m.reaches = append(m.reaches, args[0].(uint64))
+			m.token = args[2]
+		}
+	}
+	return m
+}
+
+func (m *mover) isWelcome() bool { return m.messages[0][0] == uint64(wamp.Welcome) }
+
+// unconfirmed returns the pairs of kleeblatt.session.unconfirmed.
+func (p *oncePublisher) unconfirmed() []any {
+	args := []any{onceSequenceName, p.receipt}
+	return p.await(p.ask(wamp.Call, codec.Dict{}, wamp.ProcedureUnconfirmed, args))[3].([]any)[0].([]any)
+}
+
+// repeat sends a publication again that was first sent some time ago.
+func (p *oncePublisher) repeat(topic string, n int, age time.Duration) {
+	earlier := p.options
+	p.options = append(codec.Dict{{Key: wamp.OptionRepeat, Value: uint64(age.Milliseconds())}}, earlier...)
+	p.publish(topic, n)
+	p.options = earlier
+}
+
+func TestNodeInAMinorityTellsItsClients(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 2, "a", "b", "c")
+	cutOff, elsewhere, plain := w.mover("a", 0), w.mover("b", 0), w.session("a", 0)
+
+	w.Isolated["a"] = true
+	w.Advance(4 * time.Second)
+
+	if !slices.Equal(cutOff.reaches, []uint64{1}) || len(elsewhere.reaches) != 0 || len(plain.messages) != 1 {
+		t.Errorf("notices: %v on the lone node, %v on another, and %v without the option",
+			cutOff.reaches, elsewhere.reaches, plain.messages[1:])
+	}
+	if newcomer := w.mover("a", 0); !newcomer.isWelcome() || len(newcomer.messages) != 2 {
+		t.Errorf("a new client got %v, want WELCOME and the notice", newcomer.messages)
+	}
+	if w.mover("a", 1).isWelcome() || !w.mover("b", 1).isWelcome() || w.mover("b", 2).isWelcome() {
+		t.Error("a search must succeed exactly if the node reaches more nodes")
+	}
+
+	w.Isolated["a"] = false
+	w.Advance(10 * time.Second)
+
+	if !slices.Equal(cutOff.reaches, []uint64{1, 0}) {
+		t.Errorf("notices after the partition: %v, want it withdrawn", cutOff.reaches)
+	}
+}
+
+func TestHalfOfAClusterIsNoMinority(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	m := w.mover("a", 0)
+
+	w.Isolated["a"] = true
+	w.Advance(time.Minute)
+
+	if len(m.reaches) != 0 {
+		t.Errorf("notices: %v", m.reaches)
+	}
+}
+
+func TestRepeatsKeepTheOrderAndLoseNothing(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 2, "a", "b", "c")
+	sub := w.subscriber("c", "t")
+	pub := &oncePublisher{w: w}
+	pub.connect("a")
+	pub.publish("t", 1)
+	w.Advance(10 * time.Second)
+
+	w.Isolated["a"] = true
+	pub.publish("t", 2)
+	pub.publish("other", 3)
+	pub.publish("t", 4)
+	pub.connect("b")
+	pairs := pub.unconfirmed()
+
+	if len(pairs) != 1 || pairs[0].([]any)[0] != uint64(4) || pairs[0].([]any)[1].(uint64) > 10_000 {
+		t.Fatalf("unconfirmed: %v, want the publications up to 4 since the partition", pairs)
+	}
+
+	pub.repeat("t", 2, 4*time.Second)
+	pub.repeat("other", 3, time.Second)
+	pub.repeat("t", 4, time.Second)
+	pub.publish("t", 5)
+	sub.has("1 2 4 5")
+
+	w.Isolated["a"] = false
+	w.Advance(10 * time.Second)
+	sub.has("1 2 4 5")
+}
+
+func TestOnlyANodeThatMayBeCutOffCausesRepeats(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name      string
+		fault     func(*resumeWorld)
+		wantPairs int
+	}{
+		{"no fault", func(*resumeWorld) {}, 0},
+		{"a graceful stop", func(w *resumeWorld) { w.stop("a") }, 0},
+		{"a crash", func(w *resumeWorld) { w.Kill(w.node("a")); w.Reject(w.node("a")) }, 0},
+		{"a partition that nobody has noticed", func(w *resumeWorld) { w.Isolated["a"] = true }, 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newResumeWorld(t, 1, "a", "b", "c")
+			pub := &oncePublisher{w: w}
+			pub.connect("a")
+			pub.publish("t", 1)
+			pub.close()
+			pub.session = nil
+
+			c.fault(w)
+			pub.connect("b")
+
+			if pairs := pub.unconfirmed(); len(pairs) != c.wantPairs {
+				t.Errorf("unconfirmed: %v, want %d pairs", pairs, c.wantPairs)
+			}
+		})
+	}
+}
+
+func TestRepeatReplacesOnlyOlderValues(t *testing.T) {
+	t.Parallel()
+	retain := codec.DictEntry{Key: "retain", Value: true}
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	other := w.session("c", 0)
+	pub := &oncePublisher{w: w, options: codec.Dict{retain}}
+	pub.connect("a")
+	other.await(other.emit("older", 100, 0, retain))
+
+	w.Isolated["a"] = true
+	w.Advance(5 * time.Second)
+	pub.publish("older", 1, 2)
+	pub.publish("newer", 3)
+	w.Advance(time.Second)
+	other.await(other.emit("newer", 101, 0, retain))
+
+	pub.connect("b")
+	pub.repeat("older", 1, 1500*time.Millisecond)
+	pub.repeat("older", 2, 1600*time.Millisecond) // the ages are inexact
+	pub.repeat("newer", 3, 1500*time.Millisecond)
+
+	for topic, want := range map[string]string{"older": "[2]", "newer": "[101]"} {
+		var got []any
+		reader := w.session("c", 0)
+		reader.onEvent = func(_, _ uint64, args []any) { got = append(got, args[0]) }
+		reader.await(reader.ask(wamp.Subscribe, codec.Dict{{Key: "get_retained", Value: true}}, topic))
+		w.Advance(100 * time.Millisecond)
+
+		if fmt.Sprint(got) != want {
+			t.Errorf("the value of %s is %v, want %s", topic, got, want)
+		}
+	}
+}
+
+func TestCallWithAFallbackDoesNotWaitForASilentNode(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	callee := w.session("a", 0)
+	callee.await(callee.ask(wamp.Register, codec.Dict{}, "quote"))
+	w.Advance(10 * time.Second)
+
+	w.Isolated["a"] = true
+	caller := w.mover("b", 1)
+	call := caller.ask(wamp.Call, codec.Dict{{Key: wamp.OptionFallback, Value: true}}, "quote")
+	w.Advance(1500 * time.Millisecond)
+
+	if m := caller.response(call); m == nil || m[4] != wamp.ErrNoSuchProcedure {
+		t.Errorf("the response is %v, want no_such_procedure", m)
+	}
+}
+
+func TestTestamentOfAClientThatHasMovedIsNotPublished(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	var gone []any
+	watcher := w.session("c", 0)
+	watcher.onEvent = func(_, _ uint64, args []any) { gone = append(gone, args[0]) }
+	watcher.await(watcher.ask(wamp.Subscribe, codec.Dict{}, "gone"))
+	moves, stays := w.mover("a", 0), w.mover("a", 0)
+	for i, m := range []*mover{moves, stays} {
+		args := []any{"gone", []any{[]string{"moves", "stays"}[i]}, codec.Dict{}}
+		m.await(m.ask(wamp.Call, codec.Dict{}, wamp.ProcedureAddTestament, args))
+	}
+	w.Advance(time.Second)
+
+	w.SetPartitioned(w.node("a"), true)
+	w.Advance(4 * time.Second)
+	next := w.mover("b", 1)
+	next.await(next.ask(wamp.Call, codec.Dict{}, wamp.ProcedureReplace, []any{moves.token}))
+	w.Advance(2 * time.Minute)
+
+	if fmt.Sprint(gone) != "[stays]" {
+		t.Errorf("testaments: %v, want only that of the client that has stayed", gone)
+	}
+}

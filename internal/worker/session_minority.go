@@ -1,0 +1,62 @@
+package worker
+
+import (
+	"time"
+
+	"kleeblatt/internal/session"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// A node that has lost more nodes than it reaches announces that to the clients that can move. They
+// search for a node that reaches more, and stay if there is none.
+
+// The clients of a minority spread their logins over loginSpacing for each session of their worker,
+// and at most over maxLoginSpread.
+const (
+	loginSpacing   = time.Millisecond
+	maxLoginSpread = 5 * time.Second
+)
+
+// acceptsSearch reports whether a HELLO may log in, and otherwise aborts it. The check precedes the
+// login, so that a search for a better node costs no authentication.
+func (w *Worker) acceptsSearch(slot uint32, h *codec.Hello) bool {
+	if h.ReachAbove > uint64(w.core.Peers.Linked.Len()) {
+		w.core.RefuseSearch(slot)
+		return false
+	}
+
+	w.core.Sessions.FollowsReach.Set(slot, h.HasReachAbove)
+	w.core.Sessions.LeavesMinority.Set(slot, h.ReachAbove > 0)
+	return true
+}
+
+// afterWelcome prepares a new session for a partition that is in progress.
+func (w *Worker) afterWelcome(slot uint32) {
+	if w.core.Peers.Minority != 0 {
+		w.announceMinority(slot)
+	}
+	if w.core.Sessions.LeavesMinority.Has(slot) {
+		w.broker.HoldUntilPeersChecked(slot)
+	}
+}
+
+// onMinority handles InMinority.
+func (w *Worker) onMinority(reach int) {
+	w.core.Peers.Minority = reach
+	for slot := range w.core.Sessions.BySlot {
+		w.announceMinority(uint32(slot))
+	}
+}
+
+// announceMinority sends the event of wamp.MinoritySubscriptionID, if the session has requested it.
+func (w *Worker) announceMinority(slot uint32) {
+	if w.core.Sessions.BySlot[slot].State != session.StateOpen || !w.core.Sessions.FollowsReach.Has(slot) {
+		return
+	}
+
+	spread := min(time.Duration(w.core.Stats.Sessions)*loginSpacing, maxLoginSpread)
+	event := w.core.EncodeSessionTopicEvent(slot, wamp.MinoritySubscriptionID,
+		uint64(w.core.Peers.Minority), uint64(spread.Milliseconds()), w.broker.SessionToken(slot))
+	w.core.SendBytes(slot, event, true)
+}
