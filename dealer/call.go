@@ -331,16 +331,27 @@ func (d *Dealer) failWithoutCallee(c *inflight.Call, f *wire.Frame, reason uint8
 			"all callees report that they are unavailable; try again later")
 		d.endCallWithError(c, wamp.ErrNoAvailableCallee, text)
 	case d.core.Peers.Minority != 0:
-		d.core.Stats.Failed[session.FailedNoProcedure]++
-		text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",
-			"this node is cut off from most of its cluster, and reaches no callee; try another node")
-		d.endCallWithCause(c, wamp.ErrNoSuchProcedure, text, wamp.CauseCutOff)
+		d.failInMinority(c, f)
 	default:
 		d.core.Stats.Failed[session.FailedNoProcedure]++
 		text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",
 			"the procedure is not registered; check its name and that its callee is connected")
 		d.endCallWithError(c, wamp.ErrNoSuchProcedure, text)
 	}
+}
+
+// failInMinority ends a call whose callee may be beyond a partition. A backend gets the error after
+// which its library, or a proxy, tries the next node.
+func (d *Dealer) failInMinority(c *inflight.Call, f *wire.Frame) {
+	uri := wamp.ErrNoSuchProcedure
+	if d.core.Sessions.OfBridge.Has(uint32(c.Caller)) && !d.isCallout(c) {
+		uri = wamp.ErrUnavailable
+	}
+
+	d.core.Stats.Failed[session.FailedNoProcedure]++
+	text := d.core.TextWithQuotedName(session.ErrorPrefixByMessageType[wamp.Call], f.URI, ": ",
+		"this node is cut off from most of its cluster, and reaches no callee; try another node")
+	d.endCallWithCause(c, uri, text, wamp.CauseCutOff)
 }
 
 // isCalleeMoving reports whether a call has found no callee because of a graceful shutdown. That

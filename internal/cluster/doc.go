@@ -138,4 +138,9 @@
 //
 // Owner: the first event loop. The package has no goroutines, locks or clocks of its own: it
 // reaches the workers and the process through the Workers and Host interfaces.
+//
+// # Minorities
+//
+// A node that has lost more nodes than it reaches tells its workers (minority.go), which tell the
+// clients that can move. No node decides for another, and nothing else depends on that state.
 package cluster

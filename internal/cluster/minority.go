@@ -28,11 +28,7 @@ type minorityState struct {
 	nextProbeAt int64
 }
 
-// MinorityReach returns how many nodes this one reaches, including itself, if it has lost more than
-// that. Otherwise it returns 0.
-func (c *Cluster) MinorityReach() int { return c.minority.reach }
-
-// updateMinority notifies the workers when MinorityReach has changed.
+// updateMinority notifies the workers when minorityState.reach has changed.
 func (c *Cluster) updateMinority(now int64) {
 	m := &c.minority
 	reach, lost := c.countReachedAndLost()

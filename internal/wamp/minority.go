@@ -9,6 +9,6 @@ const (
 	// token for ProcedureReplace.
 	MinoritySubscriptionID = 7_436_462_696_720_750
 
-	// CauseCutOff is the detail x_cause of ErrNoSuchProcedure on such a node.
+	// CauseCutOff is the detail x_cause of a call for which such a node has no callee.
 	CauseCutOff = "cut_off"
 )

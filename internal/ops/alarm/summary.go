@@ -33,6 +33,9 @@ func (f *Facts) Summary(now time.Time) string {
 	if len(f.NameConflicts) > 0 {
 		add("Two nodes are named %s.", slices.Sorted(maps.Keys(f.NameConflicts))[0])
 	}
+	if f.isCutOff() {
+		add("This node is cut off from most of the cluster.")
+	}
 	if g := peersByState[Unreachable]; len(g) > 0 {
 		add("%s %s been unreachable from this node for %s.",
 			g.namesOrCount(), g.singularOrPlural("has", "have"), g.formatTimeInState(now))

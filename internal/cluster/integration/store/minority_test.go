@@ -221,3 +221,19 @@ func TestTestamentOfAClientThatHasMovedIsNotPublished(t *testing.T) {
 		t.Errorf("testaments: %v, want only that of the client that has stayed", gone)
 	}
 }
+
+func TestBackendIsSentOnByANodeThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	callee := w.session("b", 0)
+	callee.await(callee.ask(wamp.Register, codec.Dict{}, "quote"))
+	backend := w.sessionOfAgent("a", 0, wamp.BridgeAgent)
+
+	w.Isolated["a"] = true
+	w.Advance(4 * time.Second)
+	call := backend.ask(wamp.Call, codec.Dict{}, "quote")
+
+	if m := backend.response(call); m == nil || m[4] != wamp.ErrUnavailable {
+		t.Errorf("the response is %v, want unavailable at once", m)
+	}
+}
