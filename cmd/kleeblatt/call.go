@@ -25,11 +25,15 @@ standard error and exits with status 1.
 // callTimeout is the default of --timeout.
 const callTimeout = 5 * time.Second
 
+// betterNodeTimeout is how long a command that has reached a cut-off node tries its other URLs before
+// it makes its request.
+const betterNodeTimeout = 2 * time.Second
+
 func init() { callCommand.run = runCall }
 
 func runCall(ctx context.Context, args []string, io stdio) error {
 	fs := callCommand.newFlagSet(io)
-	var dial dialFlags
+	dial := dialFlags{failOverOnDrain: true} // only such a client leaves a node that is cut off
 	dial.addFlags(fs)
 	timeout := fs.Duration("timeout", callTimeout, "how long to wait for the result; 0 waits indefinitely")
 
@@ -87,5 +91,13 @@ func dialWithTimeout(ctx context.Context, dial dialFlags) (*client.Client, error
 	if err != nil {
 		return nil, err
 	}
-	return client.Dial(ctx, cfg)
+	c, err := client.Dial(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel = context.WithTimeout(ctx, betterNodeTimeout)
+	defer cancel()
+	c.AwaitBestNode(ctx)
+	return c, nil
 }

@@ -71,7 +71,7 @@ func (c Connection) AttemptCall(
 
 	outcome := make(chan callOutcome, 1)
 	stall := &stallDetector{session: s, timeout: timeout}
-	requestID, err := s.sendBulkRequest(ctx, func(m *codec.Message, err error) (final bool) {
+	onResponse := func(m *codec.Message, err error) (final bool) {
 		switch {
 		case err != nil:
 			outcome <- callOutcome{err: err}
@@ -86,7 +86,19 @@ func (c Connection) AttemptCall(
 			stall.restart(onProgress(Payload{s.serializer, m.Payload}))
 		}
 		return err != nil || !m.Options.Progress
-	}, call.appendTo, onQueued)
+	}
+
+	sent := sentCall{session: s}
+	var err error
+	var lost <-chan struct{} // the timeout needs the pings of s, also for a call in a former session
+	if len(s.client.formerSessions()) > 0 {
+		var r request
+		r, sent.fallback = s.withFallback(call.procedure, request{onResponse, call.appendTo})
+		sent.requestID, err = s.sendBulkRequest(ctx, r.onResponse, r.buildMessage, onQueued)
+		lost = s.endedSignal
+	} else {
+		sent.requestID, err = s.sendBulkRequest(ctx, onResponse, call.appendTo, onQueued)
+	}
 	if err != nil {
 		return Result{}, err
 	}
@@ -106,6 +118,9 @@ func (c Connection) AttemptCall(
 		case <-stuck:
 			err = ErrHandlerStuck
 			continue
+		case <-lost:
+			err = ErrLost
+			continue
 		case <-timer.C:
 		case <-nextPong:
 		}
@@ -116,7 +131,7 @@ func (c Connection) AttemptCall(
 		o := <-outcome
 		return o.result, o.err
 	}
-	s.cancelCall(requestID, wamp.CancelKillNoWait, err == ErrStalled)
+	sent.cancel(wamp.CancelKillNoWait, err == ErrStalled)
 	return Result{}, err
 }
 

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-
-	"kleeblatt/internal/wamp/codec"
 )
 
 // This file has the operations with which a program finishes its work: Flush, Drain and Close.
@@ -83,7 +81,7 @@ func (c *Client) Flush(ctx context.Context) error {
 	c.writeQueuedRequests(ctx) // a loop's last publications need not linger
 	err := c.awaitQueue(ctx, true, func(bool) bool {
 		oldest, ok := q.Oldest()
-		return !ok || oldest.serial > last
+		return (!ok || oldest.serial > last) && !q.IsAwaitingUnconfirmed()
 	})
 	if err != nil {
 		return err
@@ -228,7 +226,7 @@ func (c *Client) beginFinishing() (isFirst, mustWait bool) {
 	q.signalProgress()
 
 	// A client without a session waits only for a publication that its caller relies on.
-	isWorthWaiting := q.reportedCount > 0 || (q.Len() > 0 && c.activeSession != nil)
+	isWorthWaiting := q.reportedCount > 0 || (!q.isSettled() && c.activeSession != nil)
 	return true, isWorthWaiting && !isHook
 }
 
@@ -248,9 +246,7 @@ func (c *Client) endAllButPublishing() {
 	for _, reg := range registrations {
 		signalFirstResponse(reg.firstResponse, ErrClosed)
 		if s, id := c.dropRegistrationLocked(reg); s != nil {
-			s.enqueueRequest(ignoreResponse, func(dst []byte, request uint64) []byte {
-				return codec.AppendUnregister(dst, s.serializer, request, id)
-			})
+			s.enqueueRequest(ignoreResponse, s.unregisterBuilder(id))
 		}
 	}
 }
@@ -260,11 +256,11 @@ func (c *Client) awaitLastPublications(ctx context.Context) {
 	q := &c.publications
 	for {
 		c.mu.Lock()
-		remaining := q.Len()
+		isSettled := q.isSettled()
 		endedCount := q.endedCount
 		hasReported := q.reportedCount > 0
 		c.mu.Unlock()
-		if remaining == 0 {
+		if isSettled {
 			return
 		}
 

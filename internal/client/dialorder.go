@@ -12,6 +12,11 @@ type dialOrder struct {
 	// headStart is how long an endpoint has to accept the client before the next one is tried too.
 	// If it is 0, each attempt waits until the previous one has failed, or waits only for a proxy.
 	headStart time.Duration
+
+	// In a search for a better node, leaving is the current session, whose URL is skipped unless it is
+	// the only one, and reachAbove is the reach of its node.
+	leaving    *session
+	reachAbove uint64
 }
 
 // orderAfter returns the order that continues with the endpoint after that of s.
@@ -37,18 +42,19 @@ func (c *Client) openSessions(ctx context.Context, order dialOrder) iter.Seq[joi
 	var indexes []int
 	for k := range c.endpoints {
 		i := (order.firstEndpoint + k) % len(c.endpoints)
-		if !c.isDraining(i) {
+		isLeft := order.leaving != nil && order.leaving.endpointIndex == i && len(c.endpoints) > 1
+		if !isLeft && !c.isDraining(i) {
 			indexes = append(indexes, i)
 		}
 	}
 
-	return func(yield func(joinOutcome) bool) { c.raceSessions(ctx, indexes, order.headStart, yield) }
+	return func(yield func(joinOutcome) bool) { c.raceSessions(ctx, indexes, order, yield) }
 }
 
 // raceSessions starts an attempt when the previous one has failed or has used up its head start.
 // When yield returns false, it abandons the remaining attempts.
 func (c *Client) raceSessions(
-	ctx context.Context, indexes []int, headStart time.Duration, yield func(joinOutcome) bool,
+	ctx context.Context, indexes []int, order dialOrder, yield func(joinOutcome) bool,
 ) {
 	ctx, cancel := context.WithCancel(ctx)
 	outcomes := make(chan joinOutcome)
@@ -70,7 +76,7 @@ func (c *Client) raceSessions(
 		onlyProxyLeft := make(chan struct{}, 1)
 		running++
 		go func() {
-			s, err := c.openSession(ctx, i, func() { close(dialing) }, onlyProxyLeft)
+			s, err := c.openSession(ctx, i, order.reachAbove, func() { close(dialing) }, onlyProxyLeft)
 			outcomes <- joinOutcome{i, s, err}
 		}()
 
@@ -80,11 +86,11 @@ func (c *Client) raceSessions(
 			select {
 			case <-started:
 				started = nil
-				if headStart > 0 {
-					overdue = time.After(headStart)
+				if order.headStart > 0 {
+					overdue = time.After(order.headStart)
 				}
 			case <-onlyProxyLeft:
-				if headStart == 0 {
+				if order.headStart == 0 {
 					overdue = time.After(connectHeadStart)
 				}
 			case <-overdue:

@@ -34,6 +34,9 @@
 // publication that requests no response bypasses the queue if a session can take it at once
 // (publish_direct.go).
 //
+// The queue also remembers the latest acknowledged publications with Once. Each new session asks its
+// node which of them it may lack because of a partition, and repeats those (publish_repeat.go).
+//
 // [Client.Close] has two phases (close.go). It first stops the callbacks and refuses requests, but
 // keeps reconnecting until the queue is empty. It then sends GOODBYE, and ends the client's context.
 //
@@ -59,7 +62,7 @@
 //
 // # Moving off a draining node
 //
-// With [Config].Continue the client subscribes to its node's drain notice and joins another node
+// With [Config].MoveOnDrain the client subscribes to its node's drain notice and joins another node
 // while the old session still works (drain.go):
 //
 //   - Calls use the new session at once. Publications wait until the old session is flushed
@@ -75,6 +78,20 @@
 //     versions decide whether a handler needs one again (retained.go).
 //
 // The old session sends GOODBYE when its calls and invocations have ended.
+//
+// # Leaving a minority
+//
+// With the same option, the client searches for a better node when its own announces that it has lost
+// most of the cluster (minority.go). If one accepts it, the client continues there as after a lost
+// connection. The old session stays open as a former session until the partition ends (former.go):
+//
+//   - Its events and positions are ignored, and so are its responses to publications with Once.
+//   - It keeps serving its registrations, and stays in its rooms, for the clients that cannot move.
+//   - A call that finds no callee in the current session continues there (fallback.go).
+//   - Its testaments are flushed once the new node knows that the session was replaced.
+//
+// Code that asks whether an earlier session can still hand something over uses session.isLost, which
+// includes former sessions.
 //
 // # Resumable calls and the outbox
 //

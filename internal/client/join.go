@@ -69,6 +69,9 @@ func (s *session) join() error {
 	if cfg.relay != nil {
 		details = cfg.relay.hello(details, s.credentials)
 	}
+	if s.client.canLeaveMinority() {
+		details.Other = append(codec.Dict{{Key: wamp.DetailReachAbove, Value: s.reachAbove}}, details.Other...)
+	}
 
 	if err := s.messageConn.write(codec.AppendHello(nil, s.serializer, cfg.Realm, &details)); err != nil {
 		return err
@@ -151,6 +154,7 @@ func (s *session) onWelcome(m *codec.Message, verifier string) error {
 
 	s.routerSupportsResume = slices.Contains(w.BrokerFeatures, resume.Feature)
 	s.routerSupportsVolatile = slices.Contains(w.BrokerFeatures, wamp.OptionVolatile)
+	s.routerSupportsRepeats = slices.Contains(w.BrokerFeatures, wamp.OptionRepeat)
 	s.routerSupportsPresence = slices.Contains(w.BrokerFeatures, wamp.OptionPresence)
 	s.routerSupportsResumableCalls = slices.Contains(w.DealerFeatures, wamp.OptionRun)
 	s.turns.setCallLimit(w.Limits.Calls)

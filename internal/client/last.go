@@ -40,7 +40,7 @@ func (s *session) fetchHistory(sub *Subscription) {
 		switch {
 		case err == nil:
 			s.deliverHistory(sub, m)
-		case err == ErrLost: // the next session requests the history again
+		case err == ErrLost || s.isFormer.Load(): // the next session requests the history again
 			return true
 		case resume.IsTransientError(URIOf(err)):
 			retryLater()

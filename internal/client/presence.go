@@ -160,6 +160,9 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 		value = codec.Dict{}
 	}
 	_, p := codec.AppendPayload(nil, c.cfg.Serializer, []any{r.topic, value}, nil)
+	update := func(dst []byte, request uint64) []byte {
+		return codec.AppendCall(dst, c.cfg.Serializer, request, nil, wamp.ProcedurePresenceUpdate, p)
+	}
 
 	for failures := 0; ; failures++ {
 		s, err := c.awaitSessionInEpoch(ctx, epoch)
@@ -182,13 +185,12 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 		}
 
 		if joined {
-			err := s.sendAndWait(ctx, func(dst []byte, request uint64) []byte {
-				return codec.AppendCall(dst, s.serializer, request, nil, wamp.ProcedurePresenceUpdate, p)
-			})
+			err := s.sendAndWait(ctx, update)
 
 			c.mu.Lock()
 			if err == nil {
 				r.ownPresenceState = encoded
+				r.updateInFormerSessions(update)
 			} else if r.stateSequence == 0 {
 				r.stateSequence = previousSequence
 			}
@@ -244,6 +246,7 @@ func (r *Room) removeFromClientLocked() *response {
 	r.isRemoved = true
 	r.session = nil
 	r.handler = nil
+	r.leaveInFormerSessions()
 
 	if s == nil {
 		return nil
@@ -304,6 +307,11 @@ func (s *session) joinRoom(r *Room) {
 		defer c.unlockAndRunDeferred()
 
 		switch {
+		case err == nil && s.isFormer.Load():
+			s.former.roomIDs[r] = m.ID
+			if r.isRemoved {
+				r.leaveInFormerSessions()
+			}
 		case err == ErrLost || s.isReplaced: // the next session joins the room again
 			return true
 		case err == nil && !r.isRemoved:

@@ -186,6 +186,11 @@ func (c *Client) isHeld(pub *publication) bool {
 // endPublication completes a publication that has left the queue. The caller holds c.mu, and
 // signals the progress afterwards.
 func (c *Client) endPublication(pub *publication, published Published, err error) {
+	if pub.hasEnded {
+		c.endRepeat(pub, err)
+		return
+	}
+
 	q := &c.publications
 	pub.hasEnded = true
 	pub.published = published
@@ -202,6 +207,7 @@ func (c *Client) endPublication(pub *publication, published Published, err error
 	}
 	if pub.onDone != nil {
 		pub.onDone(published.ID, err)
+		pub.onDone = nil // the queue remembers the publication for a repeat
 	}
 
 	isUnawaited := pub.caller == reportedAsSent || pub.caller == gaveUp
@@ -226,8 +232,14 @@ func (c *Client) failPublications(cause error) {
 		q.lostCount += q.Len()
 	}
 
+	hasReportedRepeat := false // there may be thousands
 	for _, pub := range q.Keys() {
-		c.endPublication(pub, Published{}, pub.errorAtEnd(cause))
+		if !pub.hasEnded {
+			c.endPublication(pub, Published{}, pub.errorAtEnd(cause))
+		} else if !hasReportedRepeat {
+			c.endRepeat(pub, cause)
+			hasReportedRepeat = true
+		}
 	}
 
 	q.Publisher = resume.Publisher[*publication]{}
@@ -255,6 +267,9 @@ func (c *Client) resumePublications() {
 
 	for _, pub := range c.publications.StartSession(s.sessionNumber, s.routerSupportsResume) {
 		c.endPublication(pub, Published{}, errNotRepeatable)
+	}
+	if s.routerSupportsRepeats {
+		s.checkUnconfirmed()
 	}
 	c.sendDuePublications(false)
 }
@@ -305,6 +320,7 @@ func (s *session) publicationBuilder(next resume.Publication[*publication], sequ
 		options.OnceSequence = sequenceName
 		options.OnceSequenceNumber = next.OnceSeq
 		options.AfterReceipt = next.AfterReceipt
+		options.RepeatMillis = next.RepeatMillis
 		return codec.AppendPublish(dst, s.serializer, request, &options, pub.topic, pub.payload)
 	}
 }
@@ -338,7 +354,7 @@ func (s *session) onPublishResponse(pub *publication, m *codec.Message, err erro
 		final = q.OnPublishError(s.sessionNumber, pub, URIOf(err))
 	}
 
-	if final && err != nil && pub.firstSession != s.sessionNumber {
+	if final && err != nil && !pub.hasEnded && pub.firstSession != s.sessionNumber {
 		// The refusal is not wrapped, because a caller that finds it would conclude that the event
 		// was not published.
 		err = fmt.Errorf("%w: the event may have been published, and its retry was refused (%v)", ErrLost, err)

@@ -472,8 +472,15 @@ func (r *Relay) Unregister(reg *Registration) {
 	reg.Unregister(r.client.ctx)
 }
 
-func (s *session) relayInvocation(to RelayedCallee, m *codec.Message) {
+func (s *session) relayInvocation(reg *Registration, m *codec.Message) {
 	inv := &Invocation{session: s, requestID: m.Request}
+	if !inv.takeConcurrencySlot(reg) {
+		inv.freeConcurrencySlot()
+		s.failInvocation(m.Request, wamp.ErrUnavailable, Args(reg.busyText()))
+		return
+	}
+
+	to := reg.options.relayedTo
 	inv.cancel = func(cause error) {
 		if cause != nil && s.hasEnded() {
 			to.OnInterrupt(inv, wamp.CancelKillNoWait)
@@ -491,6 +498,10 @@ func (s *session) relayInvocation(to RelayedCallee, m *codec.Message) {
 // Respond forwards the YIELD or ERROR of an invocation. It returns false if it has declined the
 // invocation instead, because the response is too large.
 func (r *Relay) Respond(inv *Invocation, m *codec.Message) bool {
+	if !m.Options.Progress {
+		inv.freeConcurrencySlot()
+	}
+
 	err := r.forward(inv.session, inv.requestID, m)
 	if errors.Is(err, ErrTooLarge) {
 		inv.Decline(wamp.ErrPayloadSizeExceeded, "the callee's response cannot be sent: "+err.Error())
@@ -508,6 +519,7 @@ func (inv *Invocation) IsLost() bool { return inv.session.hasEnded() }
 
 // Decline ends a relayed invocation with an ERROR. It does not block.
 func (inv *Invocation) Decline(uri, text string) {
+	inv.freeConcurrencySlot()
 	inv.session.failInvocation(inv.requestID, uri, Args(text))
 	inv.Discard()
 }
@@ -534,7 +546,7 @@ func (r *Relay) AwaitPublications() (unacknowledged int) {
 	defer unregister.Stop()
 
 	q := &c.publications
-	c.awaitQueue(c.ctx, false, func(bool) bool { return q.Len() == 0 })
+	c.awaitQueue(c.ctx, false, func(bool) bool { return q.isSettled() })
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -33,7 +33,7 @@ type restoreProgress struct {
 	// resumingByTopic holds the kept subscriptions that an earlier session has had.
 	resumingByTopic map[subscribedTopic][]*Subscription
 
-	// lostProcedures holds the registrations that no earlier session still serves. It never
+	// lostProcedures holds the registrations that no earlier session serves on this side. It never
 	// changes, so it needs no lock.
 	lostProcedures pattern.Map[lostProcedure]
 
@@ -82,7 +82,7 @@ func newRestoreProgress(subs []*Subscription, regs []*Registration) *restoreProg
 
 	for _, reg := range regs {
 		p.unfinishedItems[reg] = struct{}{}
-		if reg.wasEverGranted && (reg.session == nil || reg.session.hasEnded()) {
+		if reg.wasEverGranted && (reg.session == nil || reg.session.isLost()) {
 			p.lostProcedures = p.lostProcedures.With(reg.options.Match, reg.procedure,
 				&lostProcedure{reg, make(chan struct{})})
 		}

@@ -53,7 +53,7 @@ func (s *session) repeatSubscribe(sub *Subscription, missing []string, done func
 // arrived. If the session ends first, the next one requests them again. The caller holds client.mu.
 func (s *session) confirmAllRetainedArrived(sub *Subscription) {
 	s.afterRetainedEvents(sub, func(err error) {
-		if err == nil && sub.session == s {
+		if err == nil && sub.session == s && !s.isMuted.Load() {
 			sub.retainedEventsPending = false
 		}
 	})
@@ -66,7 +66,7 @@ func (sub *Subscription) updateStaleness(requestedRetained bool) {
 		return
 	}
 
-	isMove := sub.session != nil && sub.session.isReplaced
+	isMove := sub.session != nil && sub.session.isInPlannedMove()
 	isResumedPattern := sub.isKept && !isMove && sub.match != wamp.Exact
 	sub.retainedFilter.startSession(isResumedPattern, sub.isStale || sub.retainedEventsPending)
 

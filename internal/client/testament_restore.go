@@ -23,6 +23,7 @@ type retainedValue struct {
 type testamentMemory struct {
 	latestSession *session       // has the testaments, even after it has ended
 	lastValue     *retainedValue // for a testament that is added after its topic's value
+	formers       []*session     // the latest former sessions that had testaments, even after they have ended
 }
 
 // recordValue is called before a retained publication is sent.
@@ -46,7 +47,10 @@ func (c *Client) recordValue(topic string, payload codec.Payload, options *codec
 func (c *Client) inheritTestaments(s *session) {
 	lost := c.testaments.latestSession
 	c.testaments.latestSession = s
-	if lost == nil || lost.isReplaced || lost.userEpoch != s.userEpoch || len(lost.testaments) == 0 {
+	if lost == nil || lost.isInPlannedMove() || lost.userEpoch != s.userEpoch {
+		return
+	}
+	if len(lost.testaments) == 0 && len(c.testaments.formers) == 0 {
 		return
 	}
 
@@ -59,6 +63,7 @@ func (c *Client) inheritTestaments(s *session) {
 	c.goroutines.Go(func() {
 		m.awaitCopies(c.ctx)
 		s.repeatValues()
+		s.replaceFormerSessions()
 	})
 }
 
@@ -67,7 +72,7 @@ func (s *session) repeatValues() {
 	c := s.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.hasEnded() { // the next session repeats them
+	if s.isLost() { // the next session repeats them
 		return
 	}
 

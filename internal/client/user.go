@@ -66,6 +66,11 @@ func (c *Client) dropUserState(s *session, err error) {
 	c.publications.sequenceName = NewSecret()
 	c.keptSubscriber.ForgetSessions()
 
+	c.testaments.formers = nil
+	for _, former := range c.formerSessions() {
+		former.retire()
+	}
+
 	for _, sub := range slices.Clone(c.subscriptions) {
 		if !sub.wasEverGranted || sub.awaitsHistory() {
 			c.dropSubscription(sub).releaseSubscription(sub)

@@ -75,6 +75,10 @@
 // published. If the old session ends first, the client reports [Lost] and [Connected] as after a
 // lost connection.
 //
+// When its node is cut off from most of the cluster, the client moves to a node that reaches more, if
+// one accepts it, and reports [Lost] and [Connected]. Until the partition ends, the old connection
+// keeps serving the client's procedures, and takes the calls that find no callee on the new node.
+//
 // If Notify is nil, the client writes [Revoked], [UserChanged] and [SignedOut] notices and reports
 // of missing events to the standard [log] package.
 //
@@ -162,6 +166,8 @@
 //     its size. Those made while the queue of received messages is full may take another 128 MiB.
 //     Further ones fail with [ErrQueueFull]. With NoOnce they wait instead, unless they come from
 //     a hook or their context is done.
+//   - The client remembers up to 16,384 or 4 MiB of the publications that were acknowledged in the
+//     last 3 minutes. It repeats those that its next node may lack because of a partition.
 //   - With NoOnce and NoWait, up to 16 MiB of publications are queued for hooks and for contexts
 //     that are done while the node does not read. Further ones fail with [ErrNotSent], except that
 //     those with a canceled context wait.

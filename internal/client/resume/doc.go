@@ -37,6 +37,10 @@
 // [Publisher.OnUnconfirmed] queues them again under their old numbers, so that nodes that have them
 // drop the duplicates.
 //
+// # Search
+//
+// A [Search] is the schedule of the dials with which a client leaves a node in a minority.
+//
 // # Members
 //
 // [Members] is a client's list of the members of a topic. It turns the list that follows each

@@ -1,0 +1,182 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"kleeblatt/internal/client/resume"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// A node that has lost more nodes than it reaches announces that. The client stays until a node that
+// reaches more has accepted it. The old node can hand nothing over, so the client then continues as
+// after a lost connection, except that the old session stays open (former.go).
+
+// errMinority is the Err of the Lost notice for such a move.
+var errMinority = errors.New("the node is cut off from most of its cluster")
+
+// minorityState is what a session knows of its node's minority. Client.mu guards it.
+type minorityState struct {
+	reach       uint64             // from the latest notice; 0 if the node is not in a minority
+	token       codec.EncodedValue // from the latest notice that was no withdrawal
+	noticeCount uint64
+
+	stopSearch context.CancelFunc // nil unless the client searches for a better node
+	// the lowest reach since the search began
+	searchedReach uint64
+	// closed when the latest search has ended or first pauses; nil if there was none
+	firstRoundEnded chan struct{}
+}
+
+func (m *minorityState) endSearch() {
+	if m.stopSearch != nil {
+		m.stopSearch()
+		m.stopSearch = nil
+	}
+}
+
+// canLeaveMinority reports whether the client is able to move to another node.
+func (c *Client) canLeaveMinority() bool {
+	return c.cfg.MoveOnDrain && !c.cfg.NoReconnect && !c.hasEmbeddedNode.Load()
+}
+
+// onMinorityNotice handles the event of wamp.MinoritySubscriptionID.
+func (s *session) onMinorityNotice(m *codec.Message) {
+	notice := resume.ParseMinorityNotice(s.serializer, m.Payload)
+
+	c := s.client
+	state := &s.minority
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	state.reach = notice.Reach
+	state.noticeCount++
+	if notice.Reach == 0 {
+		state.endSearch()
+		s.retireAfterWithdrawal()
+		return
+	}
+	state.token = notice.Token
+
+	// With a lower reach, the nodes that have refused the client may accept it now.
+	isSearching := state.stopSearch != nil && notice.Reach >= state.searchedReach
+	if !isSearching && c.activeSession == s && !s.nodeIsDraining && c.canLeaveMinority() {
+		s.startSearch(notice)
+	}
+}
+
+// startSearch starts to search for a better node, in place of any earlier search. The caller holds
+// client.mu.
+func (s *session) startSearch(notice resume.MinorityNotice) {
+	c := s.client
+	ctx, stop := context.WithCancel(c.ctx)
+	firstRoundEnded := make(chan struct{})
+
+	s.minority.endSearch()
+	s.minority.stopSearch = stop
+	s.minority.searchedReach = notice.Reach
+	s.minority.firstRoundEnded = firstRoundEnded
+
+	c.goroutines.Go(func() {
+		endFirstRound := sync.OnceFunc(func() { close(firstRoundEnded) })
+		defer endFirstRound()
+		if next := c.searchBetterNode(ctx, s, notice.Spread, endFirstRound); next != nil {
+			c.leaveMinority(ctx, s, next)
+		}
+	})
+}
+
+// searchBetterNode returns a session on a node that reaches more than that of old, or nil if ctx
+// ends first. It reports no failure, because the client is connected.
+func (c *Client) searchBetterNode(ctx context.Context, old *session, spread time.Duration, onPause func()) *session {
+	search := resume.Search{HasOneURL: len(c.endpoints) == 1}
+	for pause := rand.N(spread + 1); c.sleep(ctx, pause) == nil && !c.isFinishing(); {
+		old.awaitTestaments(ctx)
+		if c.awaitEarlierMove(ctx) != nil {
+			break
+		}
+
+		next, wasRefused := c.tryOtherNodes(ctx, old)
+		if next != nil {
+			return next
+		}
+
+		pause = c.timers.LimitBackoff(search.NextPause(wasRefused, rand.Float64()))
+		if pause > 0 {
+			onPause()
+		}
+	}
+	return nil
+}
+
+// tryOtherNodes makes one round of a search.
+func (c *Client) tryOtherNodes(ctx context.Context, old *session) (next *session, wasRefused bool) {
+	order := c.orderForMove()
+	order.leaving = old
+	c.mu.Lock()
+	order.reachAbove = old.minority.reach
+	c.mu.Unlock()
+
+	for outcome := range c.openSessions(ctx, order) {
+		err := c.signOutIfRevoked(outcome.err)
+		switch {
+		case err == nil && outcome.session.routerSupportsRepeats:
+			return outcome.session, false
+		case err == nil: // the router ignores wamp.DetailReachAbove, so it may be cut off too
+			outcome.session.messageConn.close()
+			wasRefused = true
+		case errors.Is(err, ErrSignedOut):
+			c.cancel(err)
+			return nil, false
+		case HasURI(err, wamp.ErrUnavailable):
+			wasRefused = true
+		}
+	}
+	return nil, wasRefused
+}
+
+// leaveMinority makes next the current session in place of old, unless the search has ended
+// meanwhile.
+func (c *Client) leaveMinority(search context.Context, old, next *session) {
+	c.mu.Lock()
+	if search.Err() != nil || c.isFinishing() {
+		c.mu.Unlock()
+		next.messageConn.close()
+		return
+	}
+
+	old.becomeFormer()
+	c.notifyAfterUnlock(Notice{Kind: Lost, URL: old.url, Session: old.id, Err: errMinority})
+	regs := c.makeCurrent(next)
+	c.unlockAndRunDeferred()
+
+	c.notify(Notice{Kind: Connected, URL: next.url, Session: next.id})
+	next.restoreSubscriptions()
+	next.restoreRegistrations(regs)
+	c.goroutines.Go(func() { c.runSessions(next) })
+}
+
+// AwaitBestNode lets a client that has just joined a node in a minority try its other URLs once. It
+// is for programs that make one request and exit. It costs a round trip.
+func (c *Client) AwaitBestNode(ctx context.Context) {
+	s := c.currentSession()
+	if s == nil || !s.routerSupportsRepeats || !c.canLeaveMinority() {
+		return
+	}
+	s.awaitPingRoundTrip(pingRoundTripTimeout) // the notice directly follows WELCOME
+
+	c.mu.Lock()
+	firstRoundEnded := s.minority.firstRoundEnded
+	c.mu.Unlock()
+
+	if firstRoundEnded != nil {
+		select {
+		case <-firstRoundEnded:
+		case <-ctx.Done():
+		}
+	}
+}
