@@ -77,6 +77,10 @@ func (p *player) injectFault(ctx context.Context, client *scenarioObject, conn i
 		return injectInto(proxy, conn, expanded.([]any))
 	case "announce_drain":
 		return p.announceDrain(ctx, client, conn)
+	case "announce_minority":
+		return proxy.announceMinority(conn, numberAt(args, 0))
+	case "split":
+		proxy.split()
 	case "crash":
 		if slices.Contains(p.run.processes, client.process) {
 			return errors.New("only a client that has connected with {process: own} can crash")

@@ -268,8 +268,13 @@ func (p *player) joinPeer(ctx context.Context, st step) error {
 	if user, ok := fields["user"].(string); ok {
 		token = newToken(user, time.Hour)
 	}
+	realm := fmt.Sprint(p.vars["@realm"])
+	if fields["split"] == true {
+		realm += otherSideSuffix
+	}
+
 	o := p.newObject(st)
-	o.peer, err = joinPeer(ctx, p.nodeURLs(fields)[0], fmt.Sprint(p.vars["@realm"]), token, func(m message) {
+	o.peer, err = joinPeer(ctx, p.nodeURLs(fields)[0], realm, token, func(m message) {
 		p.transcript.add(transcriptEntry{source: o, kind: m.typeName(), values: m})
 	})
 	if err == nil {

@@ -35,6 +35,8 @@ type proxy struct {
 	hiddenFeatures    []string // the features to remove from WELCOME
 	// If it is not 0, each connection is cut when the client has received this many bytes.
 	disconnectAfterBytes int
+	playsMinority        bool // the proxy has sent the notice of a minority
+	isSplit              bool // later sessions join the realm of the other side
 }
 
 // A faultRule applies a fault to the next message that matches.

@@ -151,6 +151,11 @@ func (t *tunnel) applyFaultRule(r faultRule, direction string, m message, releas
 		t.inject(m)
 		return false
 	}
+	if hello := t.proxy.rewriteHello(m); hello != nil {
+		t.proxy.recordEntry(direction, t.connNumber, m...)
+		t.node.send(hello)
+		return false
+	}
 	return true
 }
 

@@ -16,6 +16,7 @@ var features = []string{
 	"not_recorded",
 	"sync",
 	"volatile",
+	"minority",
 	"scram",
 	"wampcra",
 	"cryptosign",
