@@ -56,7 +56,7 @@ export function call(
   function send(connection: Connection, attempt: number, deadline?: Signal): Promise<any> {
     wasSent = true;
     let first = true;
-    return connection.request(message, {
+    return connection.callProcedure(message, {
       signal: deadline,
       // The second reason is that of AbortSignal.timeout.
       hasTimedOut: () => uriOf(deadline!.reason) === timedOut || deadline!.reason?.name === "TimeoutError",

@@ -8,6 +8,12 @@ export interface Received {
   bytes: number;
 }
 
+/** A buffer for short encodings, whose allocation would cost more than their encoding. */
+export interface Slab {
+  buffer?: Uint8Array<ArrayBuffer>;
+  length: number;
+}
+
 /** A serializer. It accepts the values that JSON.stringify accepts, and also binary data, bigint and Encoded. */
 export interface Codec {
   /** The WebSocket subprotocol. */
@@ -15,9 +21,10 @@ export interface Codec {
   /**
    * Throws a TypeError for a value whose content would be left out.
    * With mayShare, the result may be a view of a larger buffer, so it should not be stored.
+   * Results that are stored for the same time can share a Slab of their own.
    * With hasPrefix, a binary result begins with the length of the rest, like a message in a batch.
    */
-  encode(value: unknown, mayShare?: boolean, hasPrefix?: boolean): Data;
+  encode(value: unknown, mayShare?: boolean | Slab, hasPrefix?: boolean): Data;
   /** Decodes a message from the socket, or a result of encode. */
   decode(data: any): any;
   /** Returns the type of an encoded container, and undefined for any other value. */
@@ -31,7 +38,7 @@ export interface Codec {
 export class Encoded {
   data: Data;
 
-  constructor(codec: Codec, value: unknown, mayShare?: boolean) {
+  constructor(codec: Codec, value: unknown, mayShare?: boolean | Slab) {
     this.data = codec.encode(value, mayShare);
   }
 }

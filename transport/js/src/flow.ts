@@ -27,7 +27,7 @@ export function nextWindow(bytes: number, since: number, time = windowTime): num
 export interface FlowHost {
   readonly details: Dict;
   ping(): Promise<boolean>;
-  request(
+  callProcedure(
     message: Message,
     handlers: {onprogress(result: Message): void; signal: Signal; hasTimedOut(): boolean},
   ): Promise<Message>;
@@ -154,7 +154,7 @@ export class Flow {
       cancelTimer = startTimer(Math.min(deadline - performance.now(), timeout), check);
     };
 
-    const response = this.#host.request(message, {
+    const response = this.#host.callProcedure(message, {
       onprogress: (result) => restart(onprogress?.(result)),
       signal: controller,
       hasTimedOut: () => !signal?.aborted,

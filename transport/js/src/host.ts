@@ -1,6 +1,7 @@
 import type {Options, Session, Status} from "../kleeblatt.js";
 import type {Timers} from "./async.ts";
 import type {Codec} from "./codec.ts";
+import type {Connection} from "./connection.ts";
 import type {WampError} from "./errors.ts";
 import type {Obstacles} from "./obstacles.ts";
 import type {Message} from "./protocol.ts";
@@ -15,6 +16,8 @@ export interface Host {
   /** The option of that name. */
   hideErrors?: boolean;
   requests: RequestQueue;
+  /** The open connections that the session has left in a minority, from the newest on. */
+  formers: Connection[];
   /** They stop when the session closes. */
   timers: Timers;
   /** Aborts when the session closes. */

@@ -1,7 +1,7 @@
 // The MessagePack encoder. Encoding is synchronous, so all sessions share one buffer.
 
 import {asBytes, type Bytes, utf8} from "./bytes.ts";
-import {Encoded} from "./codec.ts";
+import {Encoded, type Slab} from "./codec.ts";
 import {checkContent, isBoxed, refuseLoss} from "./content.ts";
 
 const initialBufferBytes = 4096;
@@ -11,9 +11,7 @@ const slabBytes = 16 << 10;
 let output = new Uint8Array(initialBufferBytes);
 let outputView = new DataView(output.buffer);
 let outputLength = 0;
-/** Short messages are views of a common buffer, because an allocation costs more than their encoding. */
-let slab: Bytes;
-let slabLength = slabBytes;
+const commonSlab: Slab = {length: 0};
 
 function replaceBuffer(size: number): void {
   const used = output.subarray(0, outputLength);
@@ -171,26 +169,27 @@ function writeValue(value: unknown): void {
 }
 
 /** Copies the end of the output. A full slab is never reused, because a WebSocket library may read its data later. */
-function copyToSlab(start: number): Bytes {
+function copyToSlab(slab: Slab, start: number): Bytes {
   const size = outputLength - start;
-  if (slabLength + size > slabBytes) {
-    slab = new Uint8Array(slabBytes);
-    slabLength = 0;
+  if (!slab.buffer || slab.length + size > slabBytes) {
+    slab.buffer = new Uint8Array(slabBytes);
+    slab.length = 0;
   }
 
-  slab.set(output.subarray(start, outputLength), slabLength);
-  slabLength += size;
-  return slab.subarray(slabLength - size, slabLength);
+  slab.buffer.set(output.subarray(start, outputLength), slab.length);
+  slab.length += size;
+  return slab.buffer.subarray(slab.length - size, slab.length);
 }
 
-export function encodeMsgpack(value: unknown, mayShare?: boolean, hasPrefix?: boolean): Bytes {
+export function encodeMsgpack(value: unknown, mayShare?: boolean | Slab, hasPrefix?: boolean): Bytes {
   // The buffer is not empty if a getter or toJSON has made a request of its own.
   const start = reserve(hasPrefix ? 4 : 0);
 
   try {
     writeValue(value);
     if (hasPrefix) outputView.setUint32(start, outputLength - start - 4);
-    return mayShare && outputLength - start < slabBytes / 8 ? copyToSlab(start) : output.slice(start, outputLength);
+    if (!mayShare || outputLength - start >= slabBytes / 8) return output.slice(start, outputLength);
+    return copyToSlab(mayShare === true ? commonSlab : mayShare, start);
   } finally {
     outputLength = start;
     if (!start && output.length > maxIdleBufferBytes) replaceBuffer(initialBufferBytes);

@@ -1,7 +1,7 @@
 // The arguments of requests, results and errors.
 
 import type {Signal} from "./async.ts";
-import {type Codec, Encoded} from "./codec.ts";
+import {type Codec, Encoded, type Slab} from "./codec.ts";
 import {detailsKey} from "./details.ts";
 import {messageOf, WampError} from "./errors.ts";
 import {type Dict, invalidArgument} from "./protocol.ts";
@@ -32,7 +32,7 @@ export function resultValue(args?: unknown[], kwargs?: Dict): any {
  * Encodes arguments. It checks their encoded form, because toJSON can change a value's type. Pass mayShare unless the
  * result is stored for long.
  */
-export function encodePayload(codec: Codec, args: unknown, kwargs?: unknown, mayShare?: boolean): Payload {
+export function encodePayload(codec: Codec, args: unknown, kwargs?: unknown, mayShare?: boolean | Slab): Payload {
   const encodedArgs = new Encoded(codec, args, mayShare);
   if (codec.containerType(encodedArgs.data) !== "array") {
     throw new WampError(invalidArgument, "args must be an array: use [value]");

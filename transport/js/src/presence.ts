@@ -49,11 +49,6 @@ class Membership {
     this.topic = topic;
   }
 
-  setState(state: Encoded): void {
-    this.state = state;
-    this.order = 0;
-  }
-
   /** Applies a list or a batch of changes from the router, and reports the difference. */
   apply({members: list, partial, complete, order, joined = [], updated = [], left = []}: Dict): void {
     this.order = order ?? this.order;
@@ -100,6 +95,10 @@ class Membership {
     for (const listener of this.listeners) listener.end(error);
     this.listeners.clear();
   }
+}
+
+function updateMessage({topic}: Membership, state: Encoded): Message {
+  return [Type.Call, 0, {}, "kleeblatt.presence.update", [topic, state]];
 }
 
 /** The topics of which a session is a member. The router sends the list after each join, and then its changes. */
@@ -189,10 +188,11 @@ export class Memberships {
     }
 
     const onresponse = ([, , id]: Message) => {
+      connection.grantedIds.set(membership, id);
       if (!connection.current) return;
       membership.connection = connection;
       membership.id = id;
-      if (newState) membership.setState(newState);
+      if (newState) this.#setState(connection, membership, newState);
       connection.eventHandlers.set(id, (event) => {
         if (membership.connection === connection) membership.apply(event[4][0]);
       });
@@ -232,13 +232,23 @@ export class Memberships {
       if (hasLeft()) {
         throw new WampError("wamp.error.no_such_subscription", `not a member of ${membership.topic} any more`);
       }
-      const message = [Type.Call, 0, {}, "kleeblatt.presence.update", [membership.topic, state]];
-      await connection.attempt(() => connection.request(message, {onresponse: () => membership.setState(state)}));
+      const onresponse = () => this.#setState(connection, membership, state);
+      await connection.attempt(() => connection.request(updateMessage(membership, state), {onresponse}));
       // A retry must not overwrite a later update.
       return connection.current || updateNumber < membership.updateCount;
     };
 
     return this.#host.requests.runUntilDone(send, (connection) => membership.connection === connection || hasLeft());
+  }
+
+  /** Records a state that a connection's node has accepted, and shows it to the members in a minority too. */
+  #setState(connection: Connection, membership: Membership, state: Encoded): void {
+    membership.state = state;
+    membership.order = 0;
+
+    for (const former of connection.current ? this.#host.formers : []) {
+      if (former.grantedIds.has(membership)) former.request(updateMessage(membership, state)).catch(ignore);
+    }
   }
 
   /** Leaves a topic that has no listeners left. */
@@ -248,8 +258,14 @@ export class Memberships {
 
     this.#memberships.delete(topic);
     this.#host.requests.flush();
-    connection?.eventHandlers.delete(id);
-    await connection?.request([Type.Unsubscribe, 0, id]).catch(ignore);
+    for (const former of this.#host.formers) {
+      const formerId = former.grantedIds.get(membership);
+      if (formerId) former.request([Type.Unsubscribe, 0, formerId]).catch(ignore);
+    }
+
+    if (!connection || connection.isFormer) return;
+    connection.eventHandlers.delete(id);
+    await connection.request([Type.Unsubscribe, 0, id]).catch(ignore);
   }
 
   /** Ends a membership that the router has refused or revoked. */

@@ -44,6 +44,11 @@ export const runFailed = "kleeblatt.error.run_failed";
 export const timedOut = "wamp.error.timeout";
 export const unavailable = "wamp.error.unavailable";
 
+/** Reports whether a callee serves the procedure, and not the router. */
+export function hasCallee(procedure: string): boolean {
+  return !/^(wamp|kleeblatt)\.(?!run\.)/.test(procedure);
+}
+
 export const drainTopic = "kleeblatt.node.on_drain";
 
 /** The router's errors for a call whose callee, or the callee's node, was lost. */

@@ -1,4 +1,4 @@
-import {deferred, Timers} from "./async.ts";
+import {deferred, onAbort, Timers} from "./async.ts";
 import type {Connection} from "./connection.ts";
 
 /** What a connection attempt knows about the race in which it takes part. */
@@ -7,16 +7,19 @@ export interface Race {
   signal: AbortSignal;
   /** Starts the attempt's head start. */
   onDialing(): void;
+  /** In a search, the number of nodes that the winner's node has to exceed. */
+  reachAbove?: number;
 }
 
 /**
  * Returns the first connection that an attempt opens, or undefined if all fail. Each attempt starts
- * when the previous one has failed or has used up its head start. An exception ends the race.
+ * when the previous one has failed or has used up its head start. An exception ends the race, and so does `stop`.
  */
 export async function raceConnections<T>(
   targets: T[],
   headStart: number,
   attempt: (target: T, race: Race) => Promise<Connection | undefined>,
+  stop?: AbortSignal,
 ): Promise<Connection | undefined> {
   const controller = new AbortController();
   const {signal} = controller;
@@ -39,7 +42,7 @@ export async function raceConnections<T>(
   const runAll = async () => {
     const attempts = [];
     for (const target of targets) {
-      if (signal.aborted) return;
+      if (signal.aborted) break;
       const overdue = deferred();
       const ended = run(target, () => timers.sleep(headStart).then(overdue.resolve));
       attempts.push(ended);
@@ -51,6 +54,7 @@ export async function raceConnections<T>(
     outcome.resolve(undefined);
   };
 
-  runAll();
+  const removeListener = onAbort(stop, () => controller.abort());
+  runAll().then(removeListener);
   return outcome.promise;
 }

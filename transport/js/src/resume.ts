@@ -71,7 +71,7 @@ export class Resumer {
     subscribed?: Promise<unknown>,
   ): Promise<ResumeResult | undefined> {
     const onposition = ([position, gaps]: any[]) => {
-      if (connection !== this.#tracked) return;
+      if (connection !== this.#tracked || connection.isFormer) return;
       this.#setPosition(this.#completePosition(position));
       for (const gap of gaps ?? []) this.#ongap(gap);
     };
@@ -82,7 +82,7 @@ export class Resumer {
     const canResume = subscribed ? await subscribed.then(() => watching) : watching;
     // In a planned move, the new node holds the events since SUBSCRIBED, and the old one delivers the earlier ones.
     const previous = this.#tracked;
-    if (subscribed && canResume && connection.current && this.#position && previous && !previous.closeReason) {
+    if (subscribed && canResume && connection.current && this.#position && previous && !previous.isLost) {
       await Promise.race([previous.catchUp(), connection.timers.sleep(maxFlushWait)]);
     }
     if (!connection.current) return undefined;

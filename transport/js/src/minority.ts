@@ -1,0 +1,68 @@
+import type {Connection} from "./connection.ts";
+import type {Dialer} from "./dialer.ts";
+import type {Host} from "./host.ts";
+
+const maxFormerConnections = 4;
+/** How long a former connection serves after the end of the partition, so that all nodes learn the new routes. */
+const retireDelay = 2000;
+
+/**
+ * Leaves a node that has lost more nodes than it reaches, if a node that reaches more accepts the client.
+ * The old connection stays open until the partition ends, for the callers and callees that cannot move.
+ */
+export class MinorityWatcher {
+  #host: Host;
+  #dialer: Dialer;
+  #onfound: (old: Connection, connection: Connection) => void;
+  #search?: AbortController;
+  /** The reach with which the search has begun. */
+  #searchReach = 0;
+
+  constructor(host: Host, dialer: Dialer, onfound: (old: Connection, connection: Connection) => void) {
+    this.#host = host;
+    this.#dialer = dialer;
+    this.#onfound = onfound;
+    host.closing.addEventListener("abort", () => this.stopSearch());
+  }
+
+  /** Follows the notices of a connection that has become the current one. */
+  watch(connection: Connection): void {
+    connection.onminority = () => this.#onNotice(connection);
+    this.#onNotice(connection);
+  }
+
+  stopSearch(): void {
+    this.#search?.abort();
+    this.#search = undefined;
+  }
+
+  async #onNotice(connection: Connection): Promise<void> {
+    const notice = connection.minorityNotice;
+    const [reach] = notice;
+
+    if (connection.isFormer && !reach) {
+      await connection.timers.sleep(retireDelay);
+      if (connection.minorityNotice === notice) connection.retire();
+    } else if (connection.current) {
+      // With a lower reach, the nodes that have refused the client may accept it.
+      if (reach < this.#searchReach) this.stopSearch();
+      if (reach && !this.#search && !connection.isDraining && !this.#host.closing.aborted) this.#leave(connection);
+    }
+  }
+
+  async #leave(old: Connection): Promise<void> {
+    this.#search = new AbortController();
+    this.#searchReach = old.minorityNotice[0];
+    const {signal} = this.#search;
+    const connection = await this.#dialer.searchBetterNode(old, signal);
+    if (!connection || signal.aborted) return connection?.leave(0);
+
+    const {formers} = this.#host;
+    formers.unshift(old);
+    old.closed.promise.then(() => formers.splice(formers.indexOf(old), 1));
+    formers.filter(({isRetiring}) => !isRetiring)[maxFormerConnections]?.retire();
+
+    old.becomeFormer();
+    this.#onfound(old, connection);
+  }
+}
