@@ -16,6 +16,8 @@ from .errors import WampError
 
 _DISCLOSURE_DISALLOWED = "wamp.error.option_disallowed.disclose_me"
 _TAKEN_OVER = "wamp.error.unregistered"
+# How long unregistering waits for a former connection, whose node may be gone.
+FORMER_PATIENCE_SECONDS = 1
 
 
 class Procedure:
@@ -60,9 +62,23 @@ def require_runs(connection: Connection) -> None:
         raise WampError(errors.FEATURE_NOT_SUPPORTED, text)
 
 
+def _unregister_id(connection: Connection, registration: int) -> "asyncio.Future[Any]":
+    handler = connection.registrations[registration]
+
+    def forget(_: object) -> None:
+        # Invocations can arrive until the response.
+        if connection.registrations.get(registration) is handler:
+            del connection.registrations[registration]
+
+    return connection.request(UNREGISTER, registration, on_response=forget, on_error=forget)
+
+
 class Procedures:
-    def __init__(self, requests: RequestQueue, on_refusal: Callable[[WampError, str], None]) -> None:
+    def __init__(
+        self, requests: RequestQueue, formers: list[Connection], on_refusal: Callable[[WampError, str], None]
+    ) -> None:
         self._requests = requests
+        self._formers = formers
         self._on_refusal = on_refusal
         self._procedures: dict[Procedure, None] = {}
         # The procedures that the client has lost with a connection, while their first new REGISTER is in flight.
@@ -123,44 +139,52 @@ class Procedures:
                 connection.request(UNREGISTER, message[2])
                 return
             connection.registrations[message[2]] = functools.partial(procedure.invoke, connection)
+            connection.granted_ids[procedure] = message[2]
             if connection.current:
                 procedure.connection = connection
                 procedure.id = message[2]
 
         def on_error(_: WampError) -> None:
-            if connection.close_reason:
+            if connection.is_lost:
                 self._has_lost_register = True
 
         return connection.request(
-            REGISTER, options, procedure.uri, uri=procedure.uri, on_response=on_registered, on_error=on_error
+            REGISTER,
+            options,
+            procedure.uri,
+            uri=procedure.uri,
+            on_response=on_registered,
+            on_error=on_error,
+            on_late_response=on_registered,
         )
 
-    def remove(self, procedure: Procedure, error: WampError | None = None) -> "asyncio.Future[Any] | None":
-        """Ends a registration, and returns the UNREGISTER request."""
+    def remove(self, procedure: Procedure, error: WampError | None = None) -> "list[asyncio.Future[Any]]":
+        """Ends a registration, and returns the UNREGISTER requests."""
         resolve(procedure.ended, error)
         self._procedures.pop(procedure, None)
         procedure.invoke = None
-        request = self._unregister(procedure)
+        requests = [*self._unregister(procedure), *self._unregister_formers(procedure)]
         procedure.connection = None
-        return request
+        return requests
 
     async def unregister(self, procedure: Procedure) -> None:
-        request = self.remove(procedure)
-        await wait_all([] if request is None else [request])
+        await wait_all(self.remove(procedure))
 
-    def _unregister(self, procedure: Procedure) -> "asyncio.Future[Any] | None":
+    def _unregister(self, procedure: Procedure) -> "list[asyncio.Future[Any]]":
         connection = procedure.connection
-        registration = procedure.id
-        if connection is None or registration not in connection.registrations:
-            return None
-        handler = connection.registrations[registration]
+        if connection is None or connection.is_former or procedure.id not in connection.registrations:
+            return []
+        return [_unregister_id(connection, procedure.id)]
 
-        def forget(_: object) -> None:
-            # Invocations can arrive until the response.
-            if connection.registrations.get(registration) is handler:
-                del connection.registrations[registration]
-
-        return connection.request(UNREGISTER, registration, on_response=forget, on_error=forget)
+    def _unregister_formers(self, procedure: Procedure) -> "list[asyncio.Future[Any]]":
+        waits: list[asyncio.Future[Any]] = []
+        for former in self._formers:
+            registration = former.granted_ids.pop(procedure, 0)
+            if registration in former.registrations:
+                wait = former.timers.sleep(FORMER_PATIENCE_SECONDS)
+                _unregister_id(former, registration).add_done_callback(functools.partial(resolve, wait))
+                waits.append(wait)
+        return waits
 
     def restore(self, connection: Connection) -> "list[asyncio.Future[Any]]":
         """Registers all procedures on a new connection, and retries after any refusal."""
@@ -171,7 +195,7 @@ class Procedures:
     ) -> "asyncio.Future[Any]":
         """If `revocation` is set, the registration ends with it when another client has the procedure."""
         # In a planned move the previous connection still serves the calls.
-        holds_calls = procedure.connection is None or bool(procedure.connection.close_reason)
+        holds_calls = procedure.connection is None or procedure.connection.is_lost
         restored: asyncio.Future[None] = connection.loop.create_future()
 
         def attempt() -> "asyncio.Future[Any] | None":

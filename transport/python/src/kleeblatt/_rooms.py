@@ -26,6 +26,8 @@ from .errors import WampError
 # Changes that wait for a slow handler. Beyond this, they are merged into one.
 MAX_QUEUED_CHANGES = 256
 
+UPDATE_PROCEDURE = "kleeblatt.presence.update"
+
 
 def _difference(before: tuple[Member, ...], after: tuple[Member, ...]) -> PresenceChange:
     known = {member.authid: member for member in before}
@@ -69,7 +71,7 @@ class Watcher:
             raise copy.copy(error)
 
 
-@dataclass(eq=False, slots=True)
+@dataclass(eq=False, slots=True, weakref_slot=True)
 class Membership:
     """One membership at the router, shared by all `presence` calls for its topic."""
 
@@ -93,8 +95,15 @@ class Membership:
 
 
 class Rooms:
-    def __init__(self, tasks: Tasks, requests: RequestQueue, on_refusal: Callable[[WampError, str], None]) -> None:
+    def __init__(
+        self,
+        tasks: Tasks,
+        requests: RequestQueue,
+        formers: list[Connection],
+        on_refusal: Callable[[WampError, str], None],
+    ) -> None:
         self._tasks = tasks
+        self._formers = formers
         self._requests = requests
         self._on_refusal = on_refusal
         self._rooms: dict[str, Membership] = {}
@@ -137,13 +146,16 @@ class Rooms:
             self._release(room)
             self._requests.flush()
 
+        def record_id(message: Message) -> None:
+            connection.granted_ids[room] = message[2]
+
         def on_subscribed(message: Message) -> None:
+            record_id(message)
             if connection.current:
                 room.connection = connection
                 room.id = message[2]
                 if state is not None:
-                    room.state = state
-                    room.order = 0
+                    self._set_state(connection, room, state)
                 connection.subscriptions[room.id] = functools.partial(self._receive, connection, room)
             finish()
 
@@ -159,7 +171,13 @@ class Rooms:
                 "x_order": room.order if state is None else 0,
             }
             return connection.request(
-                SUBSCRIBE, options, room.topic, uri=room.topic, on_response=on_subscribed, on_error=finish
+                SUBSCRIBE,
+                options,
+                room.topic,
+                uri=room.topic,
+                on_response=on_subscribed,
+                on_error=finish,
+                on_late_response=record_id,
             )
 
         warning = f"still trying to join {room.topic}"
@@ -211,17 +229,16 @@ class Rooms:
         room.updates += 1
         number = room.updates
 
-        def on_accepted(_: Message) -> None:
-            room.state = state
-            room.order = 0
-
         def send(connection: Connection) -> "asyncio.Future[Any]":
+            def on_accepted(_: Message) -> None:
+                self._set_state(connection, room, state)
+
             if watcher.ended.done():
                 error = watcher.ended.result()
                 if isinstance(error, errors.UserChanged):
                     raise copy.copy(error)
                 raise WampError(errors.NO_SUCH_SUBSCRIPTION, f"not a member of {room.topic} any more")
-            arguments: Message = [{}, "kleeblatt.presence.update", [room.topic, state]]
+            arguments: Message = [{}, UPDATE_PROCEDURE, [room.topic, state]]
             return connection.retry(
                 lambda: connection.request(CALL, *arguments, uri=room.topic, on_response=on_accepted), lambda _: False
             )
@@ -232,6 +249,15 @@ class Rooms:
             # A retry must not overwrite a later update.
             if connection.current or number < room.updates:
                 return
+
+    def _set_state(self, connection: Connection, room: Membership, state: dict[str, Any]) -> None:
+        """Records a state that a connection's node has accepted, and shows it to the members in a minority too."""
+        room.state = state
+        room.order = 0
+
+        for former in self._formers:
+            if connection.current and room in former.granted_ids:
+                former.call(UPDATE_PROCEDURE, room.topic, state)
 
     def remove(self, watcher: Watcher) -> "asyncio.Future[Any] | None":
         """Ends a watcher. Returns the UNSUBSCRIBE request if it was the room's last one."""
@@ -249,7 +275,11 @@ class Rooms:
             return None
         del self._rooms[room.topic]
         self._requests.flush()
-        if room.connection is None:
+        for former in self._formers:
+            if room in former.granted_ids:
+                former.request(UNSUBSCRIBE, former.granted_ids[room])
+
+        if room.connection is None or room.connection.is_former:
             return None
         room.connection.subscriptions.pop(room.id, None)
         return room.connection.request(UNSUBSCRIBE, room.id)

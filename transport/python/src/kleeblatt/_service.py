@@ -34,6 +34,7 @@ class Service:
         self._draining = False
         # A call counts towards the concurrency limit until its handler has ended.
         self._counts_handlers = bool(settings.options.get("x_late_response"))
+        self._concurrency: int | None = settings.options.get("concurrency")
         self._runs: Runs | None = None
         self._private: Procedure | None = None
         if settings.resumable is not None:
@@ -77,6 +78,9 @@ class Service:
         if self._runs is not None and (refusal := self._runs.reason_to_refuse(call.caller_authid)):
             connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self.uri}: {refusal}")
             return
+        if connection.formers and self._is_at_limit():
+            connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self.uri} is at its concurrency limit")
+            return
         if connection.waiting_results:
             text = f"the callee of {self.uri} is still sending earlier results: try again later"
             connection.fail_invocation(invocation_id, errors.UNAVAILABLE, text)
@@ -87,10 +91,18 @@ class Service:
         if self._runs is not None:
             self._runs.count_ordinary_call(task, call)
 
+    def _is_at_limit(self) -> bool:
+        """Counts on all connections, because the nodes on each side of a partition know only their own invocations."""
+        tables = [connection.invocations for connection in self._client.dialer.connections]
+        if not self._concurrency or sum(map(len, tables)) < self._concurrency:
+            return False
+
+        ordinary = (call for table in tables for call in table.values() if isinstance(call, OrdinaryInvocation))
+        return sum(call.handler is self._handler for call in ordinary) >= self._concurrency
+
     def _remove(self) -> "list[asyncio.Future[Any]]":
         procedures = [self._public] if self._private is None else [self._public, self._private]
-        requests = [self._client.procedures.remove(procedure) for procedure in procedures]
-        return [request for request in requests if request is not None]
+        return [request for procedure in procedures for request in self._client.procedures.remove(procedure)]
 
     async def unregister(self) -> None:
         if self._runs is not None:

@@ -73,7 +73,8 @@ class Steps:
 
             def on_item(message: Message) -> None:
                 self._succeed()
-                call.restart_timeout(on_progress(message, connection) if on_progress else 0)
+                # A former connection may have taken the call over.
+                call.restart_timeout(on_progress(message, request.connection or connection) if on_progress else 0)
 
             request.on_progress = on_item
             try:
