@@ -274,6 +274,25 @@ func TestReportBeginsWithWarnings(t *testing.T) {
 	}
 }
 
+func TestValidRerunEndsTheWarning(t *testing.T) {
+	seeded := func(seed uint64, void string) *raw.Run {
+		r := newRun(ownerScenario, "gossip", 5, bothOwners, 10.0)
+		r.Header.Seed = seed
+		r.Void = void
+		return r
+	}
+	runs := []*raw.Run{seeded(1, scenario.Saturated), seeded(2, scenario.Saturated), seeded(1, "")}
+
+	warnings := Bind(runs).Warnings()
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "saturated in 1 of 2 runs") {
+		t.Errorf("after the rerun of one seed, got the warnings %q, want one for the other seed", warnings)
+	}
+
+	if warnings := Bind(append(runs, seeded(2, ""))).Warnings(); len(warnings) > 0 {
+		t.Errorf("after the rerun of both seeds, got the warnings %q, want none", warnings)
+	}
+}
+
 // Publishing replaces the results of one scenario, keeps the others, and shows a new chart.
 func TestPublish(t *testing.T) {
 	root := t.TempDir()

@@ -10,20 +10,28 @@ import (
 	"kleeblatt/chaos/lab/raw"
 )
 
-// Warnings returns the sentences with which a report begins: whether the machine was saturated, and
-// which results are missing for other reasons.
+// Warnings returns the sentences with which a report begins: which results are missing because the
+// machine was saturated, and which for other reasons.
 func (b *Book) Warnings() (sentences []string) {
 	type omission struct{ what, reason string }
 	var order []omission
 	systems := map[omission][]string{}
 	saturated := 0
+	repeated := 0 // saturated runs that a valid one has replaced
 
 	for _, r := range b.Void {
 		if strings.HasPrefix(r.Void, scenario.Saturated) {
-			saturated++
+			isRepeated := slices.ContainsFunc(b.validRunsLike(r), func(valid *raw.Run) bool {
+				return valid.Header.Seed == r.Header.Seed
+			})
+			if isRepeated {
+				repeated++
+			} else {
+				saturated++
+			}
 			continue
 		}
-		if b.hasValidRunLike(r) {
+		if len(b.validRunsLike(r)) > 0 {
 			continue
 		}
 
@@ -44,7 +52,7 @@ func (b *Book) Warnings() (sentences []string) {
 		sentences = append(sentences, fmt.Sprintf(
 			"The machine was saturated in %d of %s. Those are not valid, and their figures are left out. "+
 				"Stop other programs or use fewer nodes, and run the same command again.",
-			saturated, plural(len(b.Void)+len(b.runs()), "run")))
+			saturated, plural(len(b.Void)-repeated+len(b.runs()), "run")))
 	}
 	for _, o := range order {
 		sentences = append(sentences,
@@ -53,9 +61,10 @@ func (b *Book) Warnings() (sentences []string) {
 	return sentences
 }
 
-func (b *Book) hasValidRunLike(r *raw.Run) bool {
-	return slices.ContainsFunc(b.runs(), func(valid *raw.Run) bool {
-		return valid.Header.Scenario == r.Header.Scenario && valid.Header.System == r.Header.System &&
-			scenario.ParametersOf(&valid.Header) == scenario.ParametersOf(&r.Header)
+// validRunsLike returns the valid runs that have the scenario, system and parameters of r.
+func (b *Book) validRunsLike(r *raw.Run) []*raw.Run {
+	return slices.DeleteFunc(b.runs(), func(valid *raw.Run) bool {
+		return valid.Header.Scenario != r.Header.Scenario || valid.Header.System != r.Header.System ||
+			scenario.ParametersOf(&valid.Header) != scenario.ParametersOf(&r.Header)
 	})
 }
