@@ -1,6 +1,7 @@
 package baseline
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -37,6 +38,7 @@ type lab struct {
 	dir   string
 	nodes []*node.Node
 	ends  []*replicator
+	urls  map[int]string     // optional; replaces the Unix sockets of some nodes
 	tune  func(*raft.Config) // optional; applied after the style's settings
 	show  func(*replicator)  // optional; called before the node runs
 }
@@ -158,7 +160,7 @@ func (l *lab) voters(at, count int) {
 	})
 }
 
-func (l *lab) url(i int) string { return fmt.Sprintf("unix://%s/n%d", l.dir, i) }
+func (l *lab) url(i int) string { return cmp.Or(l.urls[i], fmt.Sprintf("unix://%s/n%d", l.dir, i)) }
 
 // client connects to a node, and retries until the node admits it.
 func (l *lab) client(i int) (c *client.Client) {

@@ -65,6 +65,17 @@
 // directory use gossip with kleeblatt's defaults. Only raft-paper also writes
 // sessions to the log.
 //
+// # Clients of a minority
+//
+// A node serves its sessions whether or not it has a leader. With
+// --require-leader, it treats them as etcd treats the streams of a client that
+// sets WithRequireLeader: it refuses new ones while it has no leader, and ends
+// the others after three election timeouts without one (see front.go). Their
+// clients then try the next node.
+//
+// The log has no takeover. A callee that has moved gets its single-owner
+// procedure back only when the leader has freed it.
+//
 // # Cluster membership
 //
 // The node started without --join bootstraps the cluster. If it has already

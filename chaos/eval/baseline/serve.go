@@ -20,7 +20,7 @@ import (
 )
 
 const usage = `usage: kleeblatt-chaos node [--tables KIND] [--voters 3|5] [--log HOST:PORT]
-       [--log-advertise HOST:PORT] [--status HOST:PORT] [--one-way-delay D] [OPTION]…
+       [--log-advertise HOST:PORT] [--status HOST:PORT] [--one-way-delay D] [--require-leader] [OPTION]…
 
 Runs one node with the options of "kleeblatt serve", but replicates subscriptions and registrations with
 another protocol. A node without --join bootstraps the cluster.
@@ -28,7 +28,8 @@ another protocol. A node without --join bootstraps the cluster.
 The Raft log listens at --log, or on a free port of the --gossip host. The node advertises that address to
 its peers, or --log-advertise if it is behind a proxy. With Raft, /settled?nodes=N on the --status address
 returns 200 once a cluster of N nodes has a leader and all of its voters. --one-way-delay lengthens
-the election timeout and the lease for distant nodes.
+the election timeout and the lease for distant nodes. With --require-leader, a Raft node without a leader
+refuses new sessions, and soon ends the others.
 
 `
 
@@ -41,6 +42,9 @@ type Config struct {
 	Log    string        // host:port of the Raft listener; "" picks a free port on the gossip host
 	Delay  time.Duration // the one-way delay between the nodes
 	Told   string        // host:port advertised to peers; "" means the bound address
+
+	// RequireLeader makes a node without a leader refuse and end sessions.
+	RequireLeader bool
 }
 
 // Start starts a node with the replication that c selects.
@@ -70,6 +74,16 @@ func (c Config) start(st *style, cfg config.Config, log *slog.Logger, show func(
 	if st.sessions {
 		g = newGate(&cfg)
 	}
+
+	var f *front
+	if c.RequireLeader {
+		var err error
+		f, err = openFront(&cfg)
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	var r *replicator
 	n, err := node.StartWith(cfg, log, node.Options{
 		Replicator: func(rc cluster.ReplicatorConfig) (_ cluster.Replicator, tag string, err error) {
@@ -81,10 +95,21 @@ func (c Config) start(st *style, cfg config.Config, log *slog.Logger, show func(
 			return r, tag, nil
 		},
 	})
-	if err == nil && g != nil {
+	if err != nil {
+		if f != nil {
+			f.Close()
+		}
+		return nil, err
+	}
+
+	if g != nil {
 		r.journal.keep(func(ctx context.Context) { g.keep(ctx, n, r) })
 	}
-	return n, err
+	if f != nil {
+		f.hasLeader = r.journal.led
+		r.journal.keep(func(ctx context.Context) { f.serve(ctx, n, st.electionTimeout()) })
+	}
+	return n, nil
 }
 
 func newReplicator(c Config, st style, rc cluster.ReplicatorConfig) (*replicator, string, error) {
@@ -214,6 +239,11 @@ func (c *Config) parseFlags(words []string) (rest []string, err error) {
 		"--one-way-delay": &delay,
 	}
 	for i := 0; i < len(words); i++ {
+		if words[i] == "--require-leader" {
+			c.RequireLeader = true
+			continue
+		}
+
 		name, value, joined := strings.Cut(words[i], "=")
 		to := own[name]
 		if to == nil {

@@ -84,6 +84,17 @@ func (s *style) fitTimeouts(roundTrip time.Duration) {
 	}
 }
 
+// electionTimeout returns the shortest time for which a follower waits for its leader.
+func (s *style) electionTimeout() time.Duration {
+	if s.etcd > 0 {
+		return s.etcd * etcdElection
+	}
+
+	c := raft.DefaultConfig()
+	s.tune(c)
+	return c.HeartbeatTimeout
+}
+
 func styleNames() []string {
 	names := []string{gossipTables}
 	for name := range styles {
