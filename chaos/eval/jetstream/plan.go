@@ -34,8 +34,8 @@ var (
 // number of /SCENE and /SYSTEM.
 func plan(argument string) ([]results.Spec, error) {
 	words := strings.Split(argument, "/")
-	specs := slices.Concat(steadyRuns(), absenceRuns(), faultRuns(), isolationRuns(), safetyRuns(), stallRuns(),
-		speedRuns(), regionRuns())
+	specs := slices.Concat(steadyRuns(), absenceRuns(), faultRuns(), isolationRuns(), moveRuns(), safetyRuns(),
+		stallRuns(), speedRuns(), regionRuns())
 	specs = slices.DeleteFunc(specs, func(spec results.Spec) bool {
 		excludes := func(word string) bool { return word != string(spec.Scene) && word != string(spec.System) }
 		return !isInPart(spec, words[0]) || slices.ContainsFunc(words[1:], excludes)
@@ -188,6 +188,13 @@ func isolationRuns() []results.Spec {
 	busy.Load.InFlight = 10
 	return slices.Concat(seeded(long, results.Kleeblatt, longFaultSeeds), seeded(busy, results.Kleeblatt, 2),
 		seeded(busy, results.File, 2))
+}
+
+// moveRuns has a partition that outlasts JetStream's longest election timeout.
+func moveRuns() []results.Spec {
+	spec := results.Spec{Part: results.Moves, Scene: results.Partition, Load: lightLoad, Seconds: 15}
+	return slices.Concat(seeded(spec, results.File, longFaultSeeds), seeded(spec, results.FileMoving, longFaultSeeds),
+		seeded(spec, results.Kleeblatt, longFaultSeeds))
 }
 
 func safetyRuns() []results.Spec {

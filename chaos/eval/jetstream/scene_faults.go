@@ -60,6 +60,15 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	var calls *callLoad
+	if c.spec.Part == results.Moves {
+		calls, err = startCalls(ctx, t, result.Target)
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	if c.spec.Scene == results.Partition || c.spec.Scene == results.Destroy {
 		// The cut comes first, so that no earlier acknowledgement counts as one during the fault.
 		if err := c.isolate(result.Target); err != nil {
@@ -82,6 +91,9 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	}
 	task.Pause(ctx, recoveryTime)
 	period := ledger.Period{Start: result.Start - leadTime, End: t.stop(settleTimeout)}
+	if calls != nil {
+		result.CallOutages = calls.stop()
+	}
 
 	stopped := t.now()
 	task.Within(ctx, settleTimeout, 500*time.Millisecond, func() bool {

@@ -57,6 +57,10 @@ type connection interface {
 	put(ctx context.Context, payload string) ledger.Outcome
 	// get delivers the value of the key, if it has one.
 	get(ctx context.Context, to receiver) error
+	// serve responds to the calls of a procedure, also after reconnects.
+	serve(ctx context.Context, procedure string) error
+	// call calls a procedure once.
+	call(ctx context.Context, procedure string) error
 	close()
 }
 

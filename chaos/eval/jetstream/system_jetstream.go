@@ -107,7 +107,7 @@ func (j *jetStream) streamConfig(stream int) jetstream.StreamConfig {
 	for topic := stream; topic < j.spec.Load.Topics; topic += j.streamCount() {
 		config.Subjects = append(config.Subjects, subject(topic))
 	}
-	if j.spec.System != results.File && j.spec.System != results.FileSync {
+	if s := j.spec.System; s != results.File && s != results.FileSync && s != results.FileMoving {
 		config.Storage = jetstream.MemoryStorage
 		config.MaxAge = time.Minute
 		config.MaxBytes = int64(steadyBufferBytes / j.streamCount())
@@ -252,6 +252,7 @@ type natsConnection struct {
 	conn   *nats.Conn
 	api    jetstream.JetStream
 	values jetstream.KeyValue // only in the scene with one key
+	mover  mover
 }
 
 func (c *natsConnection) publish(ctx context.Context, topic int, _ ledger.ID, payload string) ledger.Outcome {
@@ -278,7 +279,7 @@ func (c *natsConnection) write(ctx context.Context, attempt func(context.Context
 	outcome := ledger.Refused
 	for ctx.Err() == nil {
 		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
-		err := attempt(attemptCtx)
+		err := c.request(attemptCtx, attempt)
 		cancel()
 		if err == nil {
 			return ledger.Acknowledged

@@ -250,4 +250,16 @@ func (c *kleeblattConnection) awaitHandlers(ctx context.Context) error {
 	}
 }
 
+func (c *kleeblattConnection) serve(ctx context.Context, procedure string) error {
+	_, err := c.client.Register(ctx, procedure, nil, func(context.Context, *client.Invocation) (any, error) {
+		return nil, nil
+	})
+	return err
+}
+
+func (c *kleeblattConnection) call(ctx context.Context, procedure string) error {
+	_, err := c.client.Call(ctx, procedure, nil)
+	return err
+}
+
 func (c *kleeblattConnection) close() { c.client.Close() }

@@ -68,13 +68,14 @@ func (t *traffic) now() time.Duration { return time.Since(t.epoch) }
 
 func (t *traffic) sleepUntil(ctx context.Context, at time.Duration) { task.Pause(ctx, at-t.now()) }
 
-// connect opens a client on node. In a partition that heals, a client stays on its side. In the
-// part DisksSafety it stays too, so that no retry replaces a lost event. Otherwise it may fail
-// over.
+// connect opens a client on node. In a partition that heals, a client stays on its side, except in
+// the part Moves. In the part DisksSafety it stays too, so that no retry replaces a lost event.
+// Otherwise it may fail over.
 func (t *traffic) connect(ctx context.Context, node int) (connection, error) {
 	addresses := t.cluster.addresses(node)
-	if spec := t.cluster.spec; spec.Scene == results.Partition || spec.Scene == results.OneKey ||
-		spec.Part == results.DisksSafety {
+	spec := t.cluster.spec
+	isHealingPartition := spec.Scene == results.Partition || spec.Scene == results.OneKey
+	if (isHealingPartition && spec.Part != results.Moves) || spec.Part == results.DisksSafety {
 		addresses = addresses[:1]
 	}
 	return t.cluster.system.connect(ctx, addresses)
@@ -82,10 +83,18 @@ func (t *traffic) connect(ctx context.Context, node int) (connection, error) {
 
 // subscribe adds a subscriber on node, for one topic or allTopics.
 func (t *traffic) subscribe(ctx context.Context, node, topic int) error {
-	connection, err := t.connect(ctx, node)
+	// A consumer on an isolated server sees no error, so in FileMoving it moves with a publisher.
+	var connection connection
+	var err error
+	if t.cluster.spec.System == results.FileMoving {
+		connection = t.lanes[node*t.load.InFlight].connection
+	} else {
+		connection, err = t.connect(ctx, node)
+	}
 	if err != nil {
 		return err
 	}
+
 	publishers := t.ledger.Publishers()
 	if topic != allTopics {
 		publishers = publishers[topic*t.load.InFlight:][:t.load.InFlight]

@@ -54,7 +54,7 @@ func (l *lab) start(ctx context.Context) (err error) {
 		return err
 	}
 	l.system.Apart = l.cell.Delay
-	l.system.Command = append(l.system.Command, l.cell.Spec().options...)
+	l.system.Command = append(l.system.Command, l.cell.Spec().optionsFor(l.system)...)
 	if l.cell.Spec().Network {
 		l.net, err = netlab.NewNetwork(l.cell.Nodes)
 		if err != nil {
@@ -189,6 +189,23 @@ func (l *lab) every(ctx context.Context, offset, period, until time.Duration, f 
 		due++
 	}
 	return due
+}
+
+// changeNetwork changes the network when that is due, and stores the time at which the change had
+// taken effect.
+func (l *lab) changeNetwork(
+	ctx context.Context, due time.Duration, what string, groups [][]int, at *float64, change func() error,
+) error {
+	if err := l.pauseUntil(ctx, due); err != nil {
+		return err
+	}
+	if err := change(); err != nil {
+		return err
+	}
+
+	*at = l.now()
+	l.raw.Add(raw.Row{Kind: raw.Fault, T: *at, What: what, Name: fmt.Sprint(groups)})
+	return nil
 }
 
 // leader returns the index of the Raft leader, or -1 if there is none or the

@@ -13,7 +13,7 @@ import (
 // settings describes the configuration of a run's nodes. Whatever the command does not set has its
 // default.
 func settings(s *systems.System, c *Cell) map[string]string {
-	command := slices.Concat(s.Command, c.Spec().options)
+	command := slices.Concat(s.Command, c.Spec().optionsFor(s))
 	if c.Delay > 0 {
 		command = append(command, s.Behind...)
 	}

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/lab/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
 )
@@ -212,7 +211,8 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 			})
 		})
 	}
-	if err := s.fault(ctx, leadIn, "cut", &s.log.cutAt, func() error { return s.cut(ctx) }); err != nil {
+	cut := func() error { return s.cut(ctx) }
+	if err := l.changeNetwork(ctx, leadIn, "cut", s.layout.groups, &s.log.cutAt, cut); err != nil {
 		return err
 	}
 	lastRequest := healAt - requestTimeout
@@ -227,7 +227,7 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 			s.request(ctx, side, contestedRequest, "scenario.sides.contested")
 		})
 	}
-	if err := s.fault(ctx, healAt, "healed", &s.log.healedAt, l.net.Mend); err != nil {
+	if err := l.changeNetwork(ctx, healAt, "healed", s.layout.groups, &s.log.healedAt, l.net.Mend); err != nil {
 		return err
 	}
 	if err := l.pauseUntil(ctx, end+attemptTimeout); err != nil {
@@ -248,20 +248,6 @@ func (s *sidesRun) cut(ctx context.Context) error {
 		return errors.New("the leader changed before the fault")
 	}
 	return s.lab.net.Cut(s.layout.groups...)
-}
-
-// fault changes the network when that is due, and stores the time at which the change had taken
-// effect.
-func (s *sidesRun) fault(ctx context.Context, due time.Duration, what string, at *float64, change func() error) error {
-	if err := s.lab.pauseUntil(ctx, due); err != nil {
-		return err
-	}
-	if err := change(); err != nil {
-		return err
-	}
-	*at = s.lab.now()
-	s.lab.raw.Add(raw.Row{Kind: raw.Fault, T: *at, What: what, Name: fmt.Sprint(s.layout.groups)})
-	return nil
 }
 
 func (s *sidesRun) register(ctx context.Context, side int) error {

@@ -40,6 +40,10 @@ type probe struct {
 	outcome string // the callee that answered, the URI of an error, or timeoutOutcome
 }
 
+func (p *probe) row(sideName string) raw.Row {
+	return raw.Row{Kind: raw.Attempt, T: p.at, What: sideName + ": " + p.kind, OK: p.ok, Ms: p.ms, Name: p.outcome}
+}
+
 type eventKey struct {
 	from, to, tick int
 	isKept         bool
@@ -151,14 +155,7 @@ func (l *sidesLog) rows() []raw.Row {
 	for _, p := range slices.SortedStableFunc(slices.Values(l.probes), func(a, b probe) int {
 		return cmp.Compare(a.at, b.at)
 	}) {
-		f = append(f, raw.Row{
-			Kind: raw.Attempt,
-			T:    p.at,
-			What: sideNames[p.side] + ": " + p.kind,
-			OK:   p.ok,
-			Ms:   p.ms,
-			Name: p.outcome,
-		})
+		f = append(f, p.row(sideNames[p.side]))
 	}
 	return f
 }

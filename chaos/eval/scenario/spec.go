@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"kleeblatt/internal/testing/systems"
 )
 
 // Spec describes a scenario.
@@ -37,6 +39,16 @@ type Spec struct {
 	// concurrentNodes is how many nodes may run at a time, if the runs mostly wait. With 0, each
 	// run is alone.
 	concurrentNodes int
+	// requiresLeader makes a Raft node without a leader send its clients away.
+	requiresLeader bool
+}
+
+// optionsFor returns the extra command-line arguments for the nodes of a system.
+func (s *Spec) optionsFor(system *systems.System) []string {
+	if s.requiresLeader && system.Settled != "" {
+		return slices.Concat(s.options, []string{"--require-leader"})
+	}
+	return s.options
 }
 
 // Headline is one of a scenario's main figures.
@@ -90,6 +102,26 @@ var All = []*Spec{
 		Nodes:   []int{5}, Durations: seconds(14), Repeats: 5,
 		Network: true, run: twoSides(ownerOnFirstSide), defaultSplit: minorityAndMajority, takesDelay: true,
 		minNodes: 2, minDuration: minSidesDuration, overhead: sidesOverhead, concurrentNodes: waitingNodes,
+	},
+	{
+		Name:      "callee-in-majority",
+		Summary:   "The nodes are split, clients reach all of them, and the only callee starts on the larger side.",
+		Offered:   movingOffered,
+		Headlines: movingHeadlines,
+		Systems:   []string{gossip, hybrid, raft},
+		Nodes:     []int{3, 5}, Durations: seconds(10), Repeats: 3,
+		Network: true, run: movingClients(majoritySide), defaultSplit: minorityAndMajority, requiresLeader: true,
+		minNodes: 3, minDuration: time.Second, overhead: movingOverhead, concurrentNodes: waitingNodes,
+	},
+	{
+		Name:      "callee-in-minority",
+		Summary:   "The nodes are split, clients reach all of them, and the only callee starts on the smaller side.",
+		Offered:   movingOffered,
+		Headlines: movingHeadlines,
+		Systems:   []string{gossip, hybrid, raft},
+		Nodes:     []int{3, 5}, Durations: seconds(10), Repeats: 3,
+		Network: true, run: movingClients(minoritySide), defaultSplit: minorityAndMajority, requiresLeader: true,
+		minNodes: 3, minDuration: time.Second, overhead: movingOverhead, concurrentNodes: waitingNodes,
 	},
 	{
 		Name:    "long-partition",

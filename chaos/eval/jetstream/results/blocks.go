@@ -31,6 +31,7 @@ func Blocks(dir string) (map[string]string, error) {
 		"jetstream-absences":      absenceTable(completed),
 		"jetstream-key":           keyTable(completed),
 		"jetstream-isolation":     isolationTable(part(Isolation)),
+		"jetstream-moves":         movesTable(part(Moves)),
 		"disks-safety":            safetyTable(part(DisksSafety)),
 		"disks-split":             splitTable(part(DisksSafety)),
 		"disks-stall":             disksStallTable(part(DisksStall)),
@@ -42,12 +43,12 @@ func Blocks(dir string) (map[string]string, error) {
 }
 
 var (
-	partOrder  = []Part{Recovery, Isolation, DisksSafety, DisksStall, DisksSpeed, Regions}
+	partOrder  = []Part{Recovery, Isolation, Moves, DisksSafety, DisksStall, DisksSpeed, Regions}
 	sceneOrder = []Scene{
 		Steady, Kill, MachineLoss, Pause, RollingRestart, Partition, Destroy, KillAll, PowerLoss, LostDisk, LostZone,
 		Split, OneKey, Absence, Distance,
 	}
-	systemOrder = []System{Kleeblatt, Disks, Zones, Memory, MemoryPerNode, RePublish, File, FileSync}
+	systemOrder = []System{Kleeblatt, Disks, Zones, Memory, MemoryPerNode, RePublish, File, FileSync, FileMoving}
 	systemNames = map[System]string{
 		Kleeblatt:     "kleeblatt",
 		Disks:         "kleeblatt, `disks=2`",
@@ -57,6 +58,7 @@ var (
 		RePublish:     "JetStream, memory, RePublish",
 		File:          "JetStream, file",
 		FileSync:      "JetStream, file, sync always",
+		FileMoving:    "JetStream, file, the application reconnects",
 	}
 )
 

@@ -130,6 +130,24 @@ func TestSafetyTableShowsALossInOneRun(t *testing.T) {
 	}
 }
 
+func TestMovesTableShowsCallsAndEvents(t *testing.T) {
+	record := Record{
+		Spec: Spec{Part: Moves, Scene: Partition, System: FileMoving, Seed: 1},
+		Fault: &FaultResult{
+			CallOutages: []time.Duration{time.Second, 2 * time.Second},
+			TargetSide:  ledger.Timing{AcknowledgementLatency: ledger.Latency{Max: 3 * time.Second}},
+			OtherSide:   ledger.Timing{DeliveryLatency: ledger.Latency{Max: 4 * time.Second}},
+			Live:        ledger.Audit{Acknowledged: 900, Lost: 2, Duplicates: 3},
+		},
+	}
+
+	got := blocksOf(t, []Record{record})["jetstream-moves"]
+
+	if want := "reconnects, leader | 1 | 1 | 2 | 3 | 4 | 900 | 5 | 0 |"; !strings.Contains(got, want) {
+		t.Errorf("the table lacks %q:\n%s", want, got)
+	}
+}
+
 func TestCheckGuarantee(t *testing.T) {
 	for want, fault := range map[string]FaultResult{
 		"":                     {InFlight: 200, Stored: ledger.Audit{Expected: 10}},

@@ -24,7 +24,8 @@ const (
 	MemoryPerNode System = "jetstream-memory-per-node" // three streams, with one leader on each node
 	RePublish     System = "jetstream-republish"       // a memory stream, with plain subscribers instead of consumers
 	File          System = "jetstream-file"
-	FileSync      System = "jetstream-file-sync" // sync_interval: always
+	FileSync      System = "jetstream-file-sync"   // sync_interval: always
+	FileMoving    System = "jetstream-file-moving" // a client changes its server when its requests fail
 )
 
 // IsKleeblatt reports whether s is kleeblatt, in any configuration.
@@ -37,6 +38,7 @@ type Part string
 const (
 	Recovery    Part = "" // the steady loads, the faults under a light load, and the absences
 	Isolation   Part = "isolation"
+	Moves       Part = "moves" // partitions in which the clients can reach all nodes
 	DisksSafety Part = "disks-safety"
 	DisksStall  Part = "disks-stall"
 	DisksSpeed  Part = "disks-speed"
@@ -200,6 +202,9 @@ type FaultResult struct {
 	// SideAcknowledgements counts the acknowledgements on each side of the scene Split, between
 	// Start and End.
 	SideAcknowledgements []int `json:"side_acknowledgements,omitempty"`
+	// CallOutages is how long calls have failed in the part Moves: those from the target's side to
+	// the other, and those in the opposite direction.
+	CallOutages []time.Duration `json:"call_outages_ns,omitempty"`
 
 	// Live audits the subscribers, and Stored audits the reads through each running node at the
 	// end.
