@@ -23,27 +23,33 @@ const farDelay = 80 * time.Millisecond
 // answerSystems are the columns of the manual's first table.
 var answerSystems = []string{"gossip", "hybrid", "raft-etcd"}
 
+// answerItems are the rows of the manual's first table. Each gain is followed by its price.
 var answerItems = []item{
 	{
-		label:    "2/3 split for 14 s: both owners of a procedure answer for",
-		scenario: ownerScenario,
-		figure:   "both owners answer",
+		label:    "2/3 split for 14 s, clients cannot move: calls to an owner in the minority fail there for",
+		scenario: ownerScenario, figure: "owner side: call outage",
 	},
-	{label: "the minority's calls to it fail for", scenario: ownerScenario, figure: "owner side: call outage"},
+	{label: "… and two owners answer for", scenario: ownerScenario, figure: "both owners answer"},
 	{
-		label:    "the minority can subscribe to new topics",
-		scenario: ownerScenario,
-		figure:   "owner side: SUBSCRIBE accepted",
+		label:    "… and the minority can subscribe to new topics",
+		scenario: ownerScenario, figure: "owner side: SUBSCRIBE accepted",
 	},
 	{
-		label:    "2/2/1 split: calls away from the owner fail for",
-		scenario: "no-majority",
-		figure:   "other side: call outage",
+		label:    "2/3 split, clients can move: the minority's calls to the majority fail for",
+		scenario: "callee-in-majority", figure: "minority: shared calls fail for", nodes: 5,
 	},
+	{
+		label:    "… and the majority's calls to the minority for",
+		scenario: "callee-in-minority", figure: "majority: shared calls fail for", nodes: 5,
+	},
+	{
+		label:    "2/2/1 split for 14 s: calls away from the owner fail for",
+		scenario: "no-majority", figure: "other side: call outage",
+	},
+	{label: "… and two owners answer for", scenario: "no-majority", figure: "both owners answer"},
 	{
 		label:    "a node is cut off: slowest REGISTER",
-		scenario: "isolated-leader",
-		figure:   "other side: REGISTER accepted max",
+		scenario: "isolated-leader", figure: "other side: REGISTER accepted max",
 	},
 	{label: "a follower is slow: REGISTER", scenario: "slow-follower", figure: "REGISTER p50"},
 	{
@@ -51,6 +57,14 @@ var answerItems = []item{
 		scenario: latencyScenario, figure: "SUBSCRIBE with keep: median", delay: farDelay,
 	},
 	{label: "80 ms between nodes: REGISTER", scenario: latencyScenario, figure: "REGISTER: median", delay: farDelay},
+	{
+		label:    "… and calls from other nodes that fail right afterwards",
+		scenario: latencyScenario, figure: "REGISTER: calls that fail right afterwards", delay: farDelay,
+	},
+	{
+		label:    "… and REGISTER with `x_barrier`, after which none fails",
+		scenario: latencyScenario, figure: "REGISTER with x_barrier: median", delay: farDelay,
+	},
 }
 
 var ownerItems = itemsOf(ownerScenario, [][2]string{
