@@ -28,6 +28,7 @@ type demo struct {
 	network *network
 	cluster *systems.Cluster
 	sides   []*side
+	mover   *client.Client
 }
 
 // observation is a claim about the cluster. Its check returns the current state, and whether that
@@ -49,21 +50,31 @@ func (d *demo) show(ctx context.Context) error {
 	}
 
 	fmt.Fprintf(d.out,
-		"\nClients on n1 and n3 subscribe with keep, and register %s. Clients on n2 and n4 publish and call.\n",
-		procedure)
+		"\nClients on n1 and n3 subscribe with keep, and register %s. Clients on n2 and n4 publish and call.\n"+
+			"Each has one URL, except for a further client on n2. The only callee of %s is on n3.\n",
+		procedure, remoteProcedure)
 	if err := task.Each(len(d.sides), func(i int) error {
 		return d.sides[i].connect(ctx, d.cluster.URLs)
 	}); err != nil {
 		return err
 	}
-	if err := errors.Join(minority.publish(ctx, eventsBefore), majority.publish(ctx, eventsBefore),
-		minority.register(ctx)); err != nil {
+	if err := errors.Join(
+		minority.publish(ctx, eventsBefore),
+		majority.publish(ctx, eventsBefore),
+		minority.register(
+			ctx,
+			procedure,
+		),
+		majority.register(ctx, remoteProcedure),
+		d.connectMover(ctx, minority),
+	); err != nil {
 		return err
 	}
 	if err := d.observe(ctx,
 		observation{"events arrive", d.events(eventsBefore)},
 		observation{"one owner", d.owners(minority, minority)},
 		observation{"no second owner", registration(majority, wamp.ErrProcedureAlreadyExists)},
+		observation{"calls cross", d.moverCalls(true)},
 		observation{"equal tables", d.tables(true)},
 	); err != nil {
 		return err
@@ -71,7 +82,11 @@ func (d *demo) show(ctx context.Context) error {
 
 	fmt.Fprintln(d.out, "\nCutting links and gossip: n1 n2 | n3 n4 n5")
 	heal := d.network.cut()
-	if err := d.observe(ctx, observation{"two sides", d.reach(minoritySize, nodeCount-minoritySize)}); err != nil {
+	if err := d.observe(ctx,
+		observation{"two sides", d.reach(minoritySize, nodeCount-minoritySize)},
+		observation{"one client has moved", d.moverCalls(false)},
+		observation{"the others cannot", stayerCalls(minority, false)},
+	); err != nil {
 		return err
 	}
 	if err := errors.Join(minority.publish(ctx, eventsDuring), majority.publish(ctx, eventsDuring)); err != nil {
@@ -92,6 +107,8 @@ func (d *demo) show(ctx context.Context) error {
 		observation{"one cluster", d.reach(nodeCount, nodeCount)},
 		observation{"the later owner loses", revocation(majority)},
 		observation{"one owner remains", d.owners(minority, minority)},
+		observation{"calls cross again", stayerCalls(minority, true)},
+		observation{"no client moves back", d.moverCalls(false)},
 		observation{"the tables converge", d.tables(true)},
 		observation{"missed events arrive", d.events(eventsBefore + eventsDuring)},
 	)
@@ -184,7 +201,7 @@ func (d *demo) owners(want ...*side) check {
 		var calls []string
 		holds := true
 		for i, s := range d.sides {
-			owner, err := s.call(ctx)
+			owner, err := call(ctx, s.sender, procedure)
 			if err != nil {
 				return err.Error(), false
 			}
@@ -203,14 +220,19 @@ const accepted = "REGISTERED"
 func registration(s *side, want string) check {
 	return func(ctx context.Context) (string, bool) {
 		response := accepted
-		err := s.register(ctx)
-		if rejection, ok := errors.AsType[*client.Error](err); ok {
-			response = rejection.URI
-		} else if err != nil {
-			response = err.Error()
+		if err := s.register(ctx, procedure); err != nil {
+			response = describeError(err)
 		}
 		return fmt.Sprintf("the callee on %s gets %s", nodeName(s.receiverNode), response), response == want
 	}
+}
+
+// describeError returns the URI of a router's error, or the text of any other.
+func describeError(err error) string {
+	if rejection, ok := errors.AsType[*client.Error](err); ok {
+		return rejection.URI
+	}
+	return err.Error()
 }
 
 // revocation checks that a side's callee has been notified of the end of its registration.
@@ -225,6 +247,7 @@ func revocation(s *side) check {
 
 // close stops the clients and the nodes. A graceful shutdown would wait for unreachable peers.
 func (d *demo) close() {
+	task.CloseAll([]*client.Client{d.mover})
 	for _, s := range d.sides {
 		task.CloseAll([]*client.Client{s.sender, s.receiver})
 	}

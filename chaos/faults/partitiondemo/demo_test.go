@@ -21,9 +21,12 @@ func TestDemoShowsAPartitionAndItsEnd(t *testing.T) {
 	}
 	rest := out.String()
 	for _, want := range []string{
-		"Cutting", "n1=2 n2=2 n3=3 n4=3 n5=3", "n2 reaches n1, a call on n4 reaches n3", "the tables differ",
+		"all URLs is on n2, and demo.orders reaches n3",
+		"Cutting", "n1=2 n2=2 n3=3 n4=3 n5=3", "one client has moved", "demo.orders reaches n3",
+		"one URL is on n2, and demo.orders fails", "n2 reaches n1, a call on n4 reaches n3", "the tables differ",
 		"[1 2 3 4 5] from n2 and [1 2] from n4",
-		"Healing", "n2 reaches n1, a call on n4 reaches n1", "the tables converge",
+		"Healing", "n2 reaches n1, a call on n4 reaches n1", "one URL is on n2, and demo.orders reaches n3",
+		"the tables converge",
 		"[1 2 3 4 5] from n2 and [1 2 3 4 5] from n4",
 	} {
 		_, after, found := strings.Cut(rest, want)

@@ -20,7 +20,7 @@ const (
 )
 
 // side has the two clients on one side of the partition. They use different nodes, so every message
-// crosses a link.
+// crosses a link. Each has only the URL of its node, so it cannot move.
 type side struct {
 	senderNode, receiverNode int
 	sender                   *client.Client // publishes and calls
@@ -84,19 +84,20 @@ func (s *side) publish(ctx context.Context, count int) error {
 	return nil
 }
 
-// register offers the procedure, which returns the name of the callee's node.
-func (s *side) register(ctx context.Context) error {
-	_, err := s.receiver.Register(ctx, procedure, nil,
+// register offers a procedure, which returns the name of the callee's node.
+func (s *side) register(ctx context.Context, name string) error {
+	_, err := s.receiver.Register(ctx, name, nil,
 		func(context.Context, *client.Invocation) (client.Payload, error) {
 			return client.Args(nodeName(s.receiverNode)), nil
 		})
 	return err
 }
 
-func (s *side) call(ctx context.Context) (owner string, err error) {
+// call returns the node of the callee that has responded.
+func call(ctx context.Context, caller *client.Client, name string) (owner string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	result, err := s.sender.Call(ctx, procedure, client.Payload{}, nil)
+	result, err := caller.Call(ctx, name, client.Payload{}, nil)
 	if err == nil {
 		err = result.Payload.Decode(&owner)
 	}
