@@ -325,6 +325,6 @@ async function execute(command) {
   }
 }
 
-print({features: ["streams", "outbox", "not_recorded", "sync", "volatile", "flush", "pipelining", "dynamic", "scram", "wampcra", "cryptosign"]});
+print({features: ["streams", "minority", "outbox", "not_recorded", "sync", "volatile", "flush", "pipelining", "dynamic", "scram", "wampcra", "cryptosign"]});
 for await (const line of createInterface({input: process.stdin})) execute(JSON.parse(line, fromTagged));
 process.exit();

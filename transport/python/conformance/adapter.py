@@ -19,6 +19,7 @@ Command = dict[str, Any]
 
 FEATURES = [
     "streams",
+    "minority",
     "outbox",
     "not_recorded",
     "sync",

@@ -7,7 +7,7 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable
 
-from ._connection import Connection
+from ._connection import Connection, MinorityNotice
 from ._dialer import Dialer
 from ._tasks import Tasks
 
@@ -45,7 +45,7 @@ class MinorityWatcher:
     def _on_notice(self, connection: Connection) -> None:
         reach = connection.minority.reach
         if connection.is_former and not reach:
-            self._tasks.spawn(self._retire_after_delay(connection))
+            self._tasks.spawn(self._retire_after_delay(connection, connection.minority))
         if not connection.current:
             return
 
@@ -56,8 +56,7 @@ class MinorityWatcher:
             self._search_reach = reach
             self._search = self._tasks.spawn(self._leave(connection))
 
-    async def _retire_after_delay(self, former: Connection) -> None:
-        withdrawal = former.minority
+    async def _retire_after_delay(self, former: Connection, withdrawal: MinorityNotice) -> None:
         await former.timers.sleep(RETIRE_DELAY_SECONDS)
         if former.minority is withdrawal:
             former.retire(self._tasks)
