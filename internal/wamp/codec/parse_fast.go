@@ -11,10 +11,10 @@ import (
 var fastPathHeadElementCounts = [128]uint8{wamp.Publish: 4, wamp.Call: 4, wamp.Yield: 3}
 
 // parseFast is the fast path for the most frequent messages: a PUBLISH, CALL or YIELD in
-// MessagePack, without options, with a URI of fewer than 256 bytes, and with no payload or a list
-// of 1 to 15 arguments. For any other message it returns false, possibly after changing m, and
-// Parse calls parseGeneral instead. Both functions give the same result for the messages that
-// parseFast accepts.
+// MessagePack, without options or with those of parseFastOptions, with a URI of fewer than 256
+// bytes, and with no payload or a list of 1 to 15 arguments. For any other message it returns false,
+// possibly after changing m, and Parse calls parseGeneral instead. Both functions give the same
+// result for the messages that parseFast accepts.
 func (m *Message) parseFast(b []byte) bool {
 	b = b[:len(b):len(b)]
 	if len(b) < 4 || b[0]&0xf0 != 0x90 || b[1] >= 0x80 {
@@ -48,14 +48,25 @@ func (m *Message) parseFast(b []byte) bool {
 		return false
 	}
 
-	if !wamp.ValidID(request) || uint(i) >= uint(len(b)) || b[i] != 0x80 {
+	if !wamp.ValidID(request) || uint(i) >= uint(len(b)) {
 		return false
 	}
 
-	uriStart := i + 1
-	uriEnd := i + 1
+	dictEnd := i + 1
+	if b[i] != 0x80 {
+		if wamp.MessageType(b[1]) != wamp.Publish {
+			return false
+		}
+		dictEnd = i + m.Options.parseFastOptions(b[i:])
+		if dictEnd == i {
+			return false
+		}
+	}
+
+	uriStart := dictEnd
+	uriEnd := dictEnd
 	if headElements == 4 {
-		uriStart, uriEnd = locateShortString(b, i+1)
+		uriStart, uriEnd = locateShortString(b, dictEnd)
 		if uriEnd <= uriStart || uriEnd > len(b) {
 			return false
 		}
@@ -69,7 +80,7 @@ func (m *Message) parseFast(b []byte) bool {
 	m.ID = 0
 	m.Pass.N = 0
 	m.Payload.N = payloadElements
-	m.Dict = b[i : i+1 : i+1]
+	m.Dict = b[i:dictEnd:dictEnd]
 	m.URI = nil
 	m.Pass.Raw = nil
 	m.Payload.Raw = arguments

@@ -6,9 +6,8 @@ import "kleeblatt/internal/wamp"
 const maxIDDigits = 16
 
 // parseFastJSON is the counterpart of parseFast for JSON. It accepts a PUBLISH, CALL or YIELD
-// without options and without white space between its elements, whose URI is ASCII without escapes.
-// For any other message it returns false, possibly after changing m, and Parse calls parseGeneral
-// instead.
+// without white space between its elements, whose URI is ASCII without escapes. For any other
+// message it returns false, possibly after changing m, and Parse calls parseGeneral instead.
 func (m *Message) parseFastJSON(b []byte) bool {
 	b = b[:len(b):len(b)]
 	if len(b) < len(`[70,1,{}]`) {
@@ -31,19 +30,31 @@ func (m *Message) parseFastJSON(b []byte) bool {
 	for end := min(len(b), 4+maxIDDigits); i < end && isDigit(b[i]); i++ {
 		request = request*10 + uint64(b[i]-'0')
 	}
-	if b[4] == '0' || !wamp.ValidID(request) || len(b)-i < len(",{}]") || string(b[i:i+3]) != ",{}" {
+	if b[4] == '0' || !wamp.ValidID(request) || len(b)-i < len(",{}]") || string(b[i:i+2]) != ",{" {
 		return false
+	}
+
+	dictStart := i + 1
+	dictEnd := i + 3
+	if b[i+2] != '}' {
+		if m.Type != wamp.Publish {
+			return false
+		}
+		dictEnd = dictStart + m.Options.parseFastJSONOptions(b[dictStart:])
+		if dictEnd == dictStart {
+			return false
+		}
 	}
 
 	m.RequestType = 0
 	m.Request = request
 	m.ID = 0
-	m.Dict = b[i+1 : i+3 : i+3]
+	m.Dict = b[dictStart:dictEnd:dictEnd]
 	m.URI = nil
 	m.Pass = Passthrough{}
 	m.Payload = Payload{}
 
-	i += 3
+	i = dictEnd
 	if m.Type != wamp.Yield {
 		if len(b)-i < len(`,"a"]`) || string(b[i:i+2]) != `,"` {
 			return false

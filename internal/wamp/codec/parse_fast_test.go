@@ -18,6 +18,15 @@ var briefTexts = []struct {
 	{`[16,300,{},"` + longURI + `",["ü",-1]]`, true},
 	{`[70,200,{},["x"]]`, true},
 	{`[70,200,{}]`, true},
+	{`[16,1,{"acknowledge":true,"x_once":["name",7]},"a.b",[1]]`, true},
+	{`[16,1,{"x_once":["` + longURI + `",200],"exclude_me":false,"retain":true,"acknowledge":true},"a"]`, true},
+	{`[16,1,{"x_once":["ü",300]},"a"]`, true},
+	{`[16,1,{"x_once":["name",70000]},"a"]`, true},
+	{`[16,1,{"x_once":["name",4294967296]},"a"]`, false},
+	{`[16,1,{"x_once":["",1]},"a"]`, false},
+	{`[16,1,{"x_once":["name",1],"x_after":"receipt"},"a"]`, false},
+	{`[16,1,{"acknowledge":false},"a"]`, false},
+	{`[48,1,{"acknowledge":true},"a"]`, false},
 	{`[70,200,{},[]]`, false},
 	{`[48,1,{},"a.b",[1],{"k":2}]`, false},
 	{`[48,1,{"timeout":1},"a.b",[1]]`, false},
@@ -42,8 +51,31 @@ func TestParseFast(t *testing.T) {
 			t.Errorf("%s: brief is %v", x.json, got)
 		}
 		sameAsGrammar(t, b)
-		for n := range b {
-			sameAsGrammar(t, b[:n])
+		for at, original := range b {
+			sameAsGrammar(t, b[:at])
+			for c := range 256 {
+				b[at] = byte(c)
+				sameAsGrammar(t, b)
+			}
+			b[at] = original
+		}
+	}
+}
+
+// A fast path can decline a message after it has read the options, which the general parser must
+// not take for duplicates.
+func TestParseAfterFastPathHasReadOptions(t *testing.T) {
+	for _, s := range []wamp.Serializer{wamp.MsgPack, wamp.JSON} {
+		var p Parser
+		var m Message
+
+		err := p.Parse(s, in(t, s, `[16,1,{"acknowledge":true,"x_once":["name",7],"disclose_me":true},"a"]`), &m)
+
+		if err != nil {
+			t.Fatalf("parse %v: %v", s, err)
+		}
+		if want := OptAcknowledge | OptOnce | OptDiscloseMe; m.Options.Has != want {
+			t.Errorf("%v: got the options %b, want %b", s, m.Options.Has, want)
 		}
 	}
 }
@@ -86,6 +118,14 @@ var fastJSONTexts = map[string]bool{
 	`[48,12,{},"a.b",[ ],{"k":2}]`:                               true,
 	`[48,12,{},"a.b",[1],{ }]`:                                   true,
 	`[70,200,{},[]]`:                                             true,
+	`[16,1,{"acknowledge":true,"x_once":["name",10]},"a.b",[1]]`: true,
+	`[16,1,{"x_once":["n",9007199254740992],"retain":true},"a"]`: true,
+	`[16,1,{"exclude_me":false},"a"]`:                            true,
+	`[16,1,{"acknowledge":true,"acknowledge":true},"a"]`:         false,
+	`[16,1,{"acknowledge":true,},"a"]`:                           false,
+	`[16,1,{"x_once":["n",18446744073709551617]},"a"]`:           false,
+	`[16,1,{"x_once":["n",1.5]},"a"]`:                            false,
+	`[48,1,{"acknowledge":true},"a"]`:                            false,
 	`[70,2,{}]`:                                                  true,
 	`[48,9007199254740993,{},"a.b"]`:                             false,
 	`[48,18446744073709551617,{},"a.b"]`:                         false,
