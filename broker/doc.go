@@ -15,7 +15,8 @@
 //	                                   ▼
 //	        Local ── Subscribers(ID) ──▶ slots ──▶ EVENT (publish_deliver.go)
 //
-// Consecutive publications to one topic are authorized and matched once (publish_batch.go). If an
+// Consecutive publications to one topic are authorized and matched once, also with acknowledge and
+// x_once (publish_batch.go). Those of one loop iteration share a receipt (recovery_acks.go). If an
 // event of a kept subscription is dropped after its background conversion, the gap notice is sent
 // with the client's next position (publish_conversions.go).
 //

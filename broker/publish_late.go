@@ -94,7 +94,7 @@ const maxRepeatMillis = 3_600_000
 // versionOfRepeat returns the version of a repeated publication, given an estimate of the
 // original's. The estimate is inexact, so it is raised above the publisher's earlier values.
 func (b *Broker) versionOfRepeat(slot uint32, f *wire.Frame, estimate uint64) uint64 {
-	p := b.eventRecovery.onceSequencesBySlot[slot]
+	p := b.eventRecovery.onceSequencesBySlot.get(slot)
 	version := max(estimate, p.lastRepeatVersion+1)
 
 	e := b.core.Sessions.BySlot[slot].Realm.Retained().Get(wamp.UnsafeString(f.URI), &f.Filter)

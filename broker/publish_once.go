@@ -30,6 +30,18 @@ type publisherSequences struct {
 	continuedSequences map[string]*eventstore.OnceSequence
 	lastRepeatVersion  uint64 // the version of the last retained publication with x_repeat
 	nextRelayRequest   uint64 // the request id that follows the PostgreSQL relay's last accepted publication
+
+	lastAckAt    int64 // when the latest publication requested PUBLISHED
+	isPipelining bool  // another one had done so in the same loop iteration
+}
+
+// recordAckRequest reports whether the session's next publication will probably follow in this loop
+// iteration, so that a shared receipt is worth waiting for.
+func (p *publisherSequences) recordAckRequest(now int64) (expectsMore bool) {
+	wasPipelining := p.isPipelining
+	p.isPipelining = p.lastAckAt == now
+	p.lastAckAt = now
+	return wasPipelining || p.isPipelining
 }
 
 // onceSequenceOf returns the sequence that the options of a PUBLISH name, or the reason why they
@@ -42,13 +54,10 @@ func (b *Broker) onceSequenceOf(slot uint32, o *codec.Options) (sequence *events
 		return nil, "options.x_once must be [stream, n] with a random stream name of 1 to 128 bytes and n up to 2^53"
 	}
 
-	p := b.eventRecovery.onceSequencesBySlot[slot]
+	p := b.eventRecovery.onceSequencesBySlot.get(slot)
 	if p == nil {
-		if b.eventRecovery.onceSequencesBySlot == nil {
-			b.eventRecovery.onceSequencesBySlot = map[uint32]*publisherSequences{}
-		}
 		p = &publisherSequences{}
-		b.eventRecovery.onceSequencesBySlot[slot] = p
+		b.eventRecovery.onceSequencesBySlot.set(slot, p)
 	}
 
 	if p.lastSequenceName != string(o.Sequence) {

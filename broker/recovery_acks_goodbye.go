@@ -14,7 +14,7 @@ const maxGoodbyeDelay = 5 * time.Second
 // DelayGoodbyeReply lets the waiting PUBLISHED messages of a session outlive it, and reports whether
 // there are any. If so, the Host's ReplyToGoodbye follows them.
 func (b *Broker) DelayGoodbyeReply(slot uint32) bool {
-	q := b.eventRecovery.ackQueues.bySlot[slot]
+	q := b.eventRecovery.ackQueues.bySlot.get(slot)
 	if q == nil {
 		return false
 	}

@@ -1,6 +1,10 @@
 package broker
 
-import "kleeblatt/internal/route"
+import (
+	"slices"
+
+	"kleeblatt/internal/route"
+)
 
 // On a node that reaches no peer, only the disk outlasts the process. The acknowledgement of a
 // change in a durable realm therefore waits for a commit there. The cluster loop decides when that
@@ -41,7 +45,8 @@ func (b *Broker) OnCommitsRequired(isRequired bool) {
 	w := &b.eventRecovery.ackQueues.commits
 	w.isRequired = isRequired
 
-	hasQueuedAcks := len(b.eventRecovery.ackQueues.bySlot) > 0
+	hasQueuedAcks := slices.ContainsFunc(b.eventRecovery.ackQueues.queuesInCreationOrder,
+		func(q *ackQueue) bool { return !q.hasEnded })
 	if isRequired && hasQueuedAcks && w.requestedSerial < w.lastSerial {
 		w.requestCommit(b)
 	}

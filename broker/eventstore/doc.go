@@ -111,10 +111,12 @@
 // waits until the reader has read those that far (predecessors.go). If the wait times out, the
 // reader records the range that it has skipped, and the notice out_of_order replaces any event in
 // it. Floors apply the same rule to events that a subscription got from a history (floors.go).
-// Readers share equal states, but never change a shared one (sequences_table.go).
+// Readers share equal states, but never change a shared one (sequences_table.go). An event that is
+// in order is examined once for all live readers (admit_live.go), and a publisher's consecutive
+// events update them together (admit_run.go).
 //
 // Checks: "no duplicates", "no reorderings", "live events join the past", TestPublisherMovesTwice,
-// TestSharedSequencesAgainstAListPerViewer.
+// TestSharedSequencesAgainstAListPerViewer, TestBatchesDoNotChangeKeptDelivery.
 //
 //  5. A client's last position, and the ids of the events that it has received since, restore its
 //     reader on any node.

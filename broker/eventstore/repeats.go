@@ -83,6 +83,13 @@ func (r *recentSequences) get(sequence uint64) recentSequence {
 	return r.previousGeneration[sequence]
 }
 
+// advance records in-order arrivals up to n, which follow one that RecordArrival has just seen.
+func (r *recentSequences) advance(sequence, n uint64) {
+	x := r.currentGeneration[sequence]
+	x.highestSeq = n
+	r.currentGeneration[sequence] = x
+}
+
 // startGeneration discards the sequences that have been idle for a generation.
 func (r *recentSequences) startGeneration() {
 	for _, x := range r.previousGeneration {

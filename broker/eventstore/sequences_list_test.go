@@ -46,6 +46,7 @@ func TestSharedSequencesAgainstAListPerViewer(t *testing.T) {
 			latest[id] = max(latest[id]+random.Uint64N(2), 1)
 			seq := latest[id]
 			f := c.beginPublication(id, seq)
+			mayTry := c.store.PrepareLiveAdmission(f, 1) && random.IntN(4) > 0
 
 			for i, r := range c.readers {
 				if random.IntN(5) == 0 {
@@ -60,7 +61,7 @@ func TestSharedSequencesAgainstAListPerViewer(t *testing.T) {
 				}
 
 				key := [2]uint64{uint64(i), id}
-				isDelivered := r.AdmitEvent(f, 1)
+				isDelivered := (mayTry && r.TryAdmitLive()) || r.AdmitEvent(f, 1)
 				if isDelivered && isRetry {
 					t.Fatalf("%d writers: viewer %d gets event %d of stream %d twice", writers, i, seq, id)
 				}
