@@ -56,7 +56,7 @@ func (r *SessionReader) TryAdmitLive() bool {
 		return false
 	case e.mayHaveFloor && s.floors.bySubscriber[r.subscriber(e.subscriptionID)] != nil:
 		return false
-	case e.step.n != 0 && !sequences.tryAdvance(&e.step, s):
+	case e.step.n != 0 && !sequences.tryAdvance(sequences.indexOfCurrent(e.step.sequence, s), &e.step, s):
 		return false
 	}
 
@@ -81,14 +81,10 @@ type sequenceStep struct {
 	from, to stateHandle
 }
 
-// tryAdvance takes a step if it is in order. Otherwise it changes nothing.
-func (l *sequenceList) tryAdvance(step *sequenceStep, s *Store) bool {
+// tryAdvance takes a step if it is in order. Otherwise it changes nothing. i is the index of the
+// step's sequence, or -1.
+func (l *sequenceList) tryAdvance(i int, step *sequenceStep, s *Store) bool {
 	t := &s.sequenceStates
-	i := len(l.handles) - 1
-	if i < 0 || l.handles[i] == noState || t.get(l.handles[i]).id != step.sequence {
-		i = l.indexOfCurrent(step.sequence, s)
-	}
-
 	old := noState
 	var highest uint64
 	if i >= 0 {

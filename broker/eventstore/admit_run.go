@@ -142,7 +142,8 @@ func (s *Store) applyRun() {
 		r.eventsSinceLastPosition += run.events
 		r.bytesSinceLastPosition += run.bytes
 		if step.n != 0 {
-			r.onceSequences.tryAdvance(&step, s)
+			// The first event has made its sequence the last entry.
+			r.onceSequences.tryAdvance(len(r.onceSequences.handles)-1, &step, s)
 		}
 	}
 }

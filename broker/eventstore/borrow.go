@@ -100,8 +100,8 @@ func (s *Store) scheduleShrinking() {
 // shrink returns borrowed memory. That can be most of the node's budget, so one tick evicts only a
 // bounded number of records.
 func (s *Store) shrink() {
-	for i := 0; i < maxExpirationsPerTick && s.budget.isExceeded(s.bufferedBytes()); i++ {
-		s.evictOne()
+	for n := 0; n+maxEvictionRun <= maxExpirationsPerTick && s.budget.isExceeded(s.bufferedBytes()); {
+		n += s.evictFromLargest()
 	}
 
 	s.chargeNode()

@@ -6,7 +6,7 @@
 //
 // This package stores the replay buffers, in memory (log.go, page.go, budget.go, borrow.go).
 // Package history stores the configured event histories. A log reuses the memory of evicted records
-// (records.go), so code that reads a record must copy what it needs later.
+// (records.go, records_blocks.go), so code that reads a record must copy what it needs later.
 //
 // # Model
 //

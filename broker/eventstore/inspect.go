@@ -9,12 +9,17 @@ import (
 // BufferedNumber returns the number of the first publication with this id that s has buffered since
 // a time, or 0. It is for the simulator.
 func (s *Store) BufferedNumber(id uint64, since int64) (number uint64) {
-	for _, r := range slices.Backward(s.ownLog.records) {
+	for _, e := range slices.Backward(s.ownLog.records) {
+		if e.isEvicted() {
+			continue
+		}
+
+		r := e.record
 		if r.timeNanos < since {
 			break
 		}
 		var f wire.Frame
-		if r.frame != nil && f.Parse(r.frame) == nil && f.ID == id {
+		if f.Parse(r.frame) == nil && f.ID == id {
 			number = r.number
 		}
 	}

@@ -58,11 +58,11 @@ func (r *publicationRecord) frameForBatch() []byte {
 
 // findRecord returns nil if the log has no record with this number.
 func (l *publicationLog) findRecord(number uint64) *publicationRecord {
-	rest := recordsAfter(l.records, number-1)
-	if len(rest) == 0 || rest[0].number != number || rest[0].frame == nil {
+	rest := l.entriesAfter(number - 1)
+	if len(rest) == 0 || rest[0].number != number || rest[0].isEvicted() {
 		return nil
 	}
-	return rest[0]
+	return rest[0].record
 }
 
 // largeRecordAfter returns the first complete large record that is numbered above n, or nil.
@@ -75,6 +75,10 @@ func (l *publicationLog) largeRecordAfter(n uint64) *publicationRecord {
 	}
 	return nil
 }
+
+// HasLargeEventFrom reports whether this worker has buffered a large event with this number or a
+// later one. Otherwise IsReplicated holds for all of those numbers once it holds for the latest.
+func (s *Store) HasLargeEventFrom(number uint64) bool { return s.ownLog.latestLargeNumber >= number }
 
 func (l *publicationLog) hasLargeRecord(number uint64) bool {
 	_, isListed := slices.BinarySearch(l.largeNumbers, number)
@@ -96,6 +100,9 @@ func (l *publicationLog) addPart(r *publicationRecord, frameBytes, offset int, p
 		}
 		r.placeholderBytes = int32(len(r.frame))
 		r.frame = append(make([]byte, 0, len(r.frame)+frameBytes), r.frame...)
+		if r.block != nil {
+			r.buffers[0].leaveBlock(r)
+		}
 	}
 
 	bytesBefore := len(r.frame)

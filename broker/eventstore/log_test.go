@@ -66,9 +66,9 @@ func TestLogAgainstAList(t *testing.T) {
 					t.Fatalf("read %v, want %v", got, want)
 				}
 				bytes := len(l.buffersBySubscriptionKey) * bufferOverheadBytes
-				for _, r := range l.records {
-					if r.frame != nil {
-						bytes += r.memoryBytes()
+				for _, e := range l.records {
+					if !e.isEvicted() {
+						bytes += e.record.memoryBytes()
 					}
 				}
 				if bytes != l.usedMemoryBytes {
@@ -95,6 +95,7 @@ func TestLogAgainstAList(t *testing.T) {
 // A log reuses the memory of the records that it evicts, and still holds the right frames.
 func TestSteadyLogDoesNotAllocate(t *testing.T) {
 	t.Run("full budget", func(t *testing.T) { checkSteadyLog(t, 60_000, 0) })
+	t.Run("full budget with blocks", func(t *testing.T) { checkSteadyLog(t, 250_000, 0) })
 	t.Run("expiring records", func(t *testing.T) { checkSteadyLog(t, DefaultMaxBytes, 100*millisecond) })
 }
 
@@ -113,9 +114,59 @@ func checkSteadyLog(t *testing.T, budget int, interval int64) {
 	if n := testing.AllocsPerRun(100, appendEvents); n != 0 {
 		t.Errorf("1,000 events take %v allocations", n)
 	}
-	for _, r := range l.records {
-		if r.frame != nil && binary.BigEndian.Uint64(r.frame) != r.number {
-			t.Fatalf("record %d has the frame %x", r.number, r.frame)
+	checkFrames(t, l)
+}
+
+// checkFrames checks that each frame begins with its record's number.
+func checkFrames(t rapid.TB, l *publicationLog) {
+	for _, e := range l.records {
+		if !e.isEvicted() && binary.BigEndian.Uint64(e.record.frame) != e.number {
+			t.Fatalf("record %d has the frame %x", e.number, e.record.frame)
 		}
 	}
+}
+
+// However topics grow, shrink and overlap, blocks neither corrupt frames nor hold much more memory
+// than the budget counts.
+func TestBlocksStayWithinTheBudget(t *testing.T) {
+	someKeys := rapid.SampledFrom([][]uint64{{1}, {1}, {2}, {3}, {1, 2}})
+	rapid.Check(t, func(t *rapid.T) {
+		l := newLog(wire.Source{}, new(bufferShares))
+		t.Repeat(map[string]func(*rapid.T){
+			"append": func(t *rapid.T) {
+				keys := someKeys.Draw(t, "keys")
+				maxBytes := rapid.SampledFrom([]int{50, 300, 3000}).Draw(t, "size")
+				frame := make([]byte, 8+maxBytes)
+				for i := range rapid.SampledFrom([]int{1, 30, 1000}).Draw(t, "count") {
+					l.latestNumber++
+					binary.BigEndian.PutUint64(frame, l.latestNumber)
+					l.append(timedPublicationNumber{number: l.latestNumber}, frame[:8+i*37%maxBytes], keys)
+				}
+			},
+			"trim": func(t *rapid.T) {
+				if b := l.buffersBySubscriptionKey[someKeys.Draw(t, "keys")[0]]; b != nil && len(b.records) > 0 {
+					left := rapid.IntRange(0, len(b.records)-1).Draw(t, "left")
+					l.evictUpTo(b, b.records[len(b.records)-1-left].timedPublicationNumber)
+				}
+			},
+			"": func(t *rapid.T) {
+				checkFrames(t, l)
+
+				unusedBytes := l.spares.blocks.bytes
+				isCounted := map[*frameBlock]bool{}
+				for _, e := range l.records {
+					if r := e.record; !e.isEvicted() && r.block != nil {
+						unusedBytes -= len(r.frame)
+						if !isCounted[r.block] {
+							unusedBytes += cap(r.block.bytes)
+							isCounted[r.block] = true
+						}
+					}
+				}
+				if unusedBytes > l.usedMemoryBytes/2 {
+					t.Fatalf("a log of %d bytes has %d unused bytes in blocks", l.usedMemoryBytes, unusedBytes)
+				}
+			},
+		})
+	})
 }
