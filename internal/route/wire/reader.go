@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"math"
 
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
@@ -14,16 +15,26 @@ import (
 // decoded inline, without the library, because each frame has about a dozen of them.
 const (
 	msgpackFixintLimit  = 0x80 // in MessagePack, a number below this value is encoded as a single byte
+	msgpackUint8Prefix  = 0xcc
+	msgpackUint16Prefix = 0xcd
+	msgpackUint32Prefix = 0xce
 	msgpackUint64Prefix = 0xcf // the MessagePack prefix of a uint64, the usual form of an id
 	msgpackFixstrPrefix = 0xa0 // the MessagePack prefix of a short string, which is ORed with its length
 	maxFixstrBytes      = 0x1f
 )
 
 func appendUint(dst []byte, v uint64) []byte {
-	if v < msgpackFixintLimit {
+	switch {
+	case v < msgpackFixintLimit:
 		return append(dst, byte(v))
+	case v > math.MaxUint32:
+		return binary.BigEndian.AppendUint64(append(dst, msgpackUint64Prefix), v)
+	case v > math.MaxUint16:
+		return binary.BigEndian.AppendUint32(append(dst, msgpackUint32Prefix), uint32(v))
+	case v > math.MaxUint8:
+		return append(dst, msgpackUint16Prefix, byte(v>>8), byte(v))
 	}
-	return appendMultiByteUint(dst, v)
+	return append(dst, msgpackUint8Prefix, byte(v))
 }
 
 // UnusedUintBytes returns by how many bytes the encoding of v is shorter than that of the largest
@@ -31,13 +42,6 @@ func appendUint(dst []byte, v uint64) []byte {
 func UnusedUintBytes(v uint64) int {
 	var buf [msgp.Uint64Size]byte
 	return len(buf) - len(appendUint(buf[:0], v))
-}
-
-func appendMultiByteUint(dst []byte, v uint64) []byte {
-	if v>>32 == 0 {
-		return msgp.AppendUint64(dst, v)
-	}
-	return binary.BigEndian.AppendUint64(append(dst, msgpackUint64Prefix), v)
 }
 
 func appendText(dst, s []byte) []byte {
@@ -87,10 +91,17 @@ func (r *Reader) readMultiByteUint(limit uint64) uint64 {
 	var v uint64
 	var err error
 	rest := r.Unread
-	if len(rest) >= 9 && rest[0] == msgpackUint64Prefix {
+	switch {
+	case len(rest) >= 9 && rest[0] == msgpackUint64Prefix:
 		v = binary.BigEndian.Uint64(rest[1:])
 		rest = rest[9:]
-	} else {
+	case len(rest) >= 5 && rest[0] == msgpackUint32Prefix:
+		v = uint64(binary.BigEndian.Uint32(rest[1:]))
+		rest = rest[5:]
+	case len(rest) >= 3 && rest[0] == msgpackUint16Prefix:
+		v = uint64(binary.BigEndian.Uint16(rest[1:]))
+		rest = rest[3:]
+	default:
 		v, rest, err = msgp.ReadUint64Bytes(rest)
 	}
 	if err != nil || v > limit {

@@ -9,6 +9,21 @@ import (
 // The fast paths accept the options that kleeblatt's clients usually send with a PUBLISH, in any
 // order: acknowledge and retain if they are true, exclude_me if it is false, and x_once.
 
+// reset empties o. Options is large, so it clears only the fields of these options if it can.
+func (o *Options) reset() {
+	if o.Has&^(OptAcknowledge|OptOnce|OptExcludeMe|OptRetain) != 0 {
+		*o = Options{}
+		return
+	}
+
+	o.Has = 0
+	o.Acknowledge = false
+	o.Sequence = nil
+	o.OnceNumber = 0
+	o.ExcludeMe = false
+	o.Retain = false
+}
+
 // parseFastOptions parses the MessagePack options of a PUBLISH at the beginning of b. It returns
 // their length, or 0 if it declines them. o must be empty.
 func (o *Options) parseFastOptions(b []byte) (length int) {

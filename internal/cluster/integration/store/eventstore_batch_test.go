@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"kleeblatt/internal/session"
+	sessioncore "kleeblatt/internal/session"
 	"kleeblatt/internal/testing/simnode"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
@@ -26,7 +26,7 @@ type batchTwin struct {
 
 func newBatchTwin(t *testing.T, clients, stepLimit int, interrupts bool) *batchTwin {
 	w := &batchTwin{World: simtest.NewWorld(t, 0), output: map[transport.ConnID][]string{}}
-	w.Configure = func(c *simnode.Config) { c.Worker = func(c *session.Config) { c.StepLimit = stepLimit } }
+	w.Configure = func(c *simnode.Config) { c.Worker = func(c *sessioncore.Config) { c.StepLimit = stepLimit } }
 	w.StartCluster(1, "a")
 
 	for range clients {
