@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"unique"
@@ -22,39 +21,45 @@ var tokenOnlyClaims = []string{"exp", "iat", "nbf", "jti"}
 // compare equal and share their memory. The zero value has none.
 type Claims struct{ handle unique.Handle[string] }
 
-// newClaims converts a decoded JSON object to Claims.
-func newClaims(object map[string]any) (Claims, error) {
-	object = maps.Clone(object)
-	for _, name := range tokenOnlyClaims {
-		delete(object, name)
+// newClaims converts a JSON object to Claims.
+func newClaims(object jsonValue) (Claims, error) {
+	text := make([]byte, 0, len(object))
+	separator := byte('{')
+	for name, value := range object.members() {
+		if !slices.Contains(tokenOnlyClaims, name.text()) {
+			text = append(append(text, separator), name...)
+			text = append(append(text, ':'), value...)
+			separator = ','
+		}
 	}
-	if len(object) == 0 {
+	if len(text) == 0 {
 		return Claims{}, nil
 	}
 
-	var b strings.Builder
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(object); err != nil {
-		return Claims{}, err
-	}
-
-	text := strings.TrimSuffix(b.String(), "\n")
+	text = append(text, '}')
 	if len(text) > maxClaimsBytes {
 		return Claims{}, fmt.Errorf("the claims take %d bytes as JSON, but the limit is %d", len(text), maxClaimsBytes)
 	}
-	return Claims{unique.Make(text)}, nil
+	return Claims{unique.Make(string(text))}, nil
+}
+
+// encodeClaims converts the claims of an embedding program.
+func encodeClaims(object map[string]any) (Claims, error) {
+	text, err := json.Marshal(object)
+	if err != nil {
+		return Claims{}, err
+	}
+	return newClaims(canonicalize(text))
 }
 
 // ParseResponseClaims returns the field "claims" of an authenticator's response, which is a JSON
 // object.
 func ParseResponseClaims(response string) (Claims, error) {
-	claims := decodeObject(response)["claims"]
-	object, ok := claims.(map[string]any)
-	if list, isList := claims.([]any); !ok && !(isList && len(list) == 0) { // PHP encodes an empty dict as a list
+	claims := parseJSON([]byte(response)).member("claims")
+	if !claims.isObject() && claims != "[]" { // PHP encodes an empty dict as a list
 		return Claims{}, errors.New("claims must be a dict")
 	}
-	return newClaims(object)
+	return newClaims(claims)
 }
 
 // JSON returns the claims as an object, or "" if there are none.
@@ -65,85 +70,68 @@ func (c Claims) JSON() string {
 	return c.handle.Value()
 }
 
-func (c Claims) decode() map[string]any { return decodeObject(c.JSON()) }
-
-// decodeObject parses text as a JSON object. It returns nil if text is anything else.
-func decodeObject(text string) (object map[string]any) {
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	if d.Decode(&object) != nil {
-		return nil
-	}
-	return object
-}
-
-// claimOf finds a claim by its name or by a dotted path such as realm_access.roles. A claim's name
-// may itself contain dots, so claimOf tries each dot as the path separator.
-func claimOf(claims map[string]any, name string) (value any, found bool) {
-	value, found = claims[name]
-	if found {
-		return value, true
+// claimOf finds a claim by its name or by a dotted path such as realm_access.roles, and returns ""
+// if there is none. A claim's name may itself contain dots, so claimOf tries each dot as the path
+// separator.
+func claimOf(claims jsonValue, name string) jsonValue {
+	if value := claims.member(name); value != "" || !claims.isObject() {
+		return value
 	}
 
 	for i, c := range name {
 		if c != '.' {
 			continue
 		}
-		if inner, ok := claims[name[:i]].(map[string]any); ok {
-			value, found = claimOf(inner, name[i+1:])
-			if found {
-				return value, true
-			}
+		if value := claimOf(claims.member(name[:i]), name[i+1:]); value != "" {
+			return value
 		}
 	}
-	return nil, false
+	return ""
 }
 
 // namesListedInClaim returns the names, such as roles or realms, that a claim's value lists. The
 // result is never nil. A string is split at spaces only if the claim is an OAuth 2 scope, because
 // the group "former admin" must not grant the role admin.
-func namesListedInClaim(claim string, value any) []string {
-	switch value := value.(type) {
-	case string:
-		if last := claim[strings.LastIndexAny(claim, "./")+1:]; last == "scope" || last == "scp" {
-			return strings.Split(value, " ")
-		}
-	case map[string]any:
-		keys := slices.AppendSeq([]string{}, maps.Keys(value))
-		slices.Sort(keys)
-		return slices.DeleteFunc(keys, func(key string) bool { return !isTruthyClaimValue(value[key]) })
+func namesListedInClaim(claim string, value jsonValue) []string {
+	if last := claim[strings.LastIndexAny(claim, "./")+1:]; value.isString() && (last == "scope" || last == "scp") {
+		return strings.Split(value.text(), " ")
 	}
-	return claimStrings(value)
+	if !value.isObject() {
+		return claimStrings(value)
+	}
+
+	names := []string{}
+	for name, member := range value.members() {
+		if isTruthyClaimValue(member) {
+			names = append(names, name.text())
+		}
+	}
+	return names
 }
 
 // isTruthyClaimValue reports whether a member of a JSON object with this value grants the role or
 // realm that its key names. For example, {"admin": false} does not grant admin.
-func isTruthyClaimValue(value any) bool {
-	switch value := value.(type) {
-	case bool:
-		return value
-	case string:
-		return value != "" && value != "0" && !strings.EqualFold(value, "false")
-	case json.Number:
-		n, _ := value.Float64()
-		return n != 0
-	case []any:
-		return len(value) > 0
+func isTruthyClaimValue(value jsonValue) bool {
+	switch {
+	case value.isString():
+		text := value.text()
+		return text != "" && text != "0" && !strings.EqualFold(text, "false")
+	case value.isNumber():
+		return value.number() != 0
 	}
-	return value != nil
+	return value != "false" && value != "null" && value != "[]"
 }
 
 // claimStrings returns the strings and integers of a claim that is a single value or a list, never
 // nil.
-func claimStrings(value any) []string {
-	list, ok := value.([]any)
-	if !ok {
-		list = []any{value}
+func claimStrings(value jsonValue) []string {
+	if s := claimString(value); s != "" {
+		return []string{s}
 	}
 
 	out := []string{}
-	for _, v := range list {
-		if s := claimString(v); s != "" {
+	for element := range value.elements() {
+		if s := claimString(element); s != "" {
 			out = append(out, s)
 		}
 	}
@@ -153,10 +141,19 @@ func claimStrings(value any) []string {
 // claimString returns a claim's value if it is a string, or its digits if it is an integer. It
 // returns "" for other values, because a number such as 1e21 may be a rounded id that several users
 // share.
-func claimString(value any) string {
-	if n, ok := value.(json.Number); ok && !strings.ContainsAny(string(n), ".eE") {
-		return string(n)
+func claimString(value jsonValue) string {
+	if value.isNumber() && !strings.ContainsAny(string(value), ".eE") {
+		return string(value)
 	}
-	s, _ := value.(string)
-	return s
+	return value.text()
+}
+
+// hasUnusableElement reports whether a claim is a list with an element that claimStrings skips.
+func hasUnusableElement(value jsonValue) bool {
+	for element := range value.elements() {
+		if claimString(element) == "" {
+			return true
+		}
+	}
+	return false
 }

@@ -16,6 +16,9 @@ import (
 // decoyModel, however many users are of that kind, and rendezvous hashing assigns each name to one
 // of the templates.
 
+// namelessDecoy is challenged for a ticket without an authid, which is usually a token.
+var namelessDecoy = &User{isDecoy: true}
+
 // decoyModel is a real user whose challenge parameters are copied by the made-up (decoy) users for
 // unknown names. There is one for each kind of user, that is, for each value of
 // User.challengeParamsKey.

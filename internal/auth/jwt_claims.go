@@ -15,51 +15,47 @@ const logoutEventURI = "http://schemas.openid.net/event/backchannel-logout"
 
 // nonLoginTokenKind returns the kind of a token that is not meant for logging in, or "". Issuers
 // sign such tokens with the same key as access tokens, often with the same subject and audience.
-func nonLoginTokenKind(header, claims map[string]any) string {
-	lower := func(value any) string {
-		s, _ := value.(string)
-		return strings.ToLower(s)
-	}
+func nonLoginTokenKind(header map[string]any, claims jsonValue) string {
+	lower := func(name string) string { return strings.ToLower(claims.member(name).text()) }
 
-	mediaType := strings.TrimPrefix(lower(header["typ"]), "application/")
-	events, _ := claims["events"].(map[string]any)
-	_, logout := events[logoutEventURI]
-	switch kind := lower(claims["typ"]); { // Keycloak puts the token's type in the typ claim
+	mediaType, _ := header["typ"].(string)
+	mediaType = strings.TrimPrefix(strings.ToLower(mediaType), "application/")
+	logout := claims.member("events").member(logoutEventURI) != ""
+	switch kind := lower("typ"); { // Keycloak puts the token's type in the typ claim
 	case logout, mediaType == "logout+jwt", kind == "logout":
 		return "logout token"
 	case mediaType == "secevent+jwt":
 		return "security event token"
-	case kind == "refresh", kind == "offline", lower(claims["token_type"]) == "refresh",
-		lower(claims["type"]) == "refresh":
+	case kind == "refresh", kind == "offline", lower("token_type") == "refresh", lower("type") == "refresh":
 		return "refresh token"
 	}
 	return ""
 }
 
 // checkAudience returns an error if the token was issued for another application.
-func (r *TokenRules) checkAudience(claims map[string]any) error {
+func (r *TokenRules) checkAudience(claims jsonValue) error {
 	if r.Audience == nil {
 		return checkNoAudience(claims)
 	}
 
-	name, value, found := r.audienceOf(claims)
-	if !found {
+	name, value := r.audienceOf(claims)
+	if value == "" {
 		return fmt.Errorf("the token has no audience: the %s claim is required", name)
 	}
 	if !slices.ContainsFunc(claimStrings(value), func(s string) bool { return slices.Contains(r.Audience, s) }) {
-		return fmt.Errorf("the token has %s %.200v, but jwt.audience is %.200q", name, value, r.Audience)
+		return fmt.Errorf("the token has %s %.200v, but jwt.audience is %.200q", name, value.decode(), r.Audience)
 	}
 	return nil
 }
 
 // checkNoAudience returns an error if the token has an aud claim, as RFC 7519 section 4.1.3
 // requires of a recipient without an audience. The error contains the line that admits the token.
-func checkNoAudience(claims map[string]any) error {
+func checkNoAudience(claims jsonValue) error {
 	if !hasAudClaim(claims) {
 		return nil
 	}
 
-	switch audiences := claimStrings(claims["aud"]); len(audiences) {
+	switch audiences := claimStrings(claims.member("aud")); len(audiences) {
 	case 0:
 		return errors.New("the token's aud claim is not a string or a list of strings")
 	case 1:
@@ -75,32 +71,39 @@ func checkNoAudience(claims map[string]any) error {
 
 // hasAudClaim reports whether a token has an aud claim that is not empty. Some libraries write an
 // empty one if the application sets none.
-func hasAudClaim(claims map[string]any) bool {
-	switch aud := claims["aud"].(type) {
-	case nil:
-		return false
-	case string:
-		return aud != ""
-	case []any:
-		return slices.ContainsFunc(aud, func(entry any) bool { return entry != "" })
+func hasAudClaim(claims jsonValue) bool {
+	aud := claims.member("aud")
+	if !aud.isList() {
+		return aud != "" && aud != "null" && aud != `""`
 	}
-	return true
+
+	for element := range aud.elements() {
+		if element != `""` {
+			return true
+		}
+	}
+	return false
 }
 
 // audienceOf returns the claim that holds a token's audience.
-func (r *TokenRules) audienceOf(claims map[string]any) (name string, value any, found bool) {
+func (r *TokenRules) audienceOf(claims jsonValue) (name string, value jsonValue) {
 	name = cmp.Or(r.AudienceClaim, "aud")
-	value, found = claimOf(claims, name)
-	if id, ok := claims["client_id"]; ok && !found && r.AudienceClaim == "" { // Cognito's access tokens have no aud
-		return "client_id", id, true
+	value = claimOf(claims, name)
+	if value != "" || r.AudienceClaim != "" {
+		return name, value
 	}
-	return name, value, found
+
+	if id := claims.member("client_id"); id != "" { // Cognito's access tokens have no aud
+		return "client_id", id
+	}
+	return name, ""
 }
 
 // userFromClaims returns the user that a verified token describes.
-func (r *TokenRules) userFromClaims(claims map[string]any) (*User, error) {
-	name, _ := claimOf(claims, r.AuthIDClaim)
-	u := &User{AuthID: claimString(name), Role: r.DefaultRole, authProviderName: ProviderToken}
+func (r *TokenRules) userFromClaims(claims jsonValue) (*User, error) {
+	// The copy keeps a session from retaining the whole payload.
+	name := strings.Clone(claimString(claimOf(claims, r.AuthIDClaim)))
+	u := &User{AuthID: name, Role: r.DefaultRole, authProviderName: ProviderToken}
 	maxAuthIDBytes := maxHelloFieldBytes - len(r.AuthIDPrefix)
 	if u.AuthID == "" || len(u.AuthID) > maxAuthIDBytes {
 		return nil, fmt.Errorf("the token's claim %s is the authid, "+
@@ -110,8 +113,7 @@ func (r *TokenRules) userFromClaims(claims map[string]any) (*User, error) {
 
 	claimedRoles := r.Roles[:1]
 	if r.RoleClaim != "" {
-		claimValue, _ := claimOf(claims, r.RoleClaim)
-		claimedRoles = namesListedInClaim(r.RoleClaim, claimValue)
+		claimedRoles = namesListedInClaim(r.RoleClaim, claimOf(claims, r.RoleClaim))
 	}
 	if i := slices.IndexFunc(r.Roles, func(role string) bool { return slices.Contains(claimedRoles, role) }); i >= 0 {
 		u.Role = r.Roles[i]
@@ -120,7 +122,7 @@ func (r *TokenRules) userFromClaims(claims map[string]any) (*User, error) {
 			u.AuthID, r.Roles, r.RoleClaim, claimedRoles)
 	}
 
-	if realms, claimValue := claimOf(claims, r.RealmsClaim); claimValue || r.RealmsNeeded {
+	if realms := claimOf(claims, r.RealmsClaim); realms != "" || r.RealmsNeeded {
 		u.Realms = namesListedInClaim(r.RealmsClaim, realms)
 	}
 	return u, nil

@@ -2,7 +2,6 @@ package auth
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -60,12 +59,11 @@ func claimedIssuer(token string) (iss string, readable bool) {
 	}
 
 	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(token, ".")[1], "="))
-	var claims map[string]json.RawMessage // a map, because decoding into a struct would also match "ISS"
-	if err != nil || json.Unmarshal(payload, &claims) != nil {
+	claims := parseJSON(payload)
+	if err != nil || !claims.isObject() {
 		return "", false
 	}
-	if raw := claims["iss"]; raw != nil && json.Unmarshal(raw, &iss) != nil {
-		return "", false
-	}
-	return iss, true
+
+	value := claims.member("iss")
+	return value.text(), value.isString() || value == "" || value == "null"
 }

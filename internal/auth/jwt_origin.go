@@ -36,7 +36,7 @@ func digestOf(key any) KeyDigest {
 // audience and role. One of the candidate keys must have verified t.
 func (r *TokenRules) originOf(
 	t *jwt.Token,
-	claims jwt.MapClaims,
+	claims jsonValue,
 	role string,
 	candidates jwt.VerificationKeySet,
 ) Origin {
@@ -55,8 +55,8 @@ func (r *TokenRules) originOf(
 		authIDPrefix:     r.AuthIDPrefix,
 		role:             role,
 	}
-	o.issuer, _ = claims["iss"].(string)
-	_, audience, _ := r.audienceOf(claims)
+	o.issuer = claims.member("iss").text()
+	_, audience := r.audienceOf(claims)
 	o.audience = strings.Join(claimStrings(audience), "\x00")
 	return Origin{handle: unique.Make(o)}
 }

@@ -3,8 +3,8 @@
 package auth
 
 import (
-	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -14,13 +14,12 @@ import (
 // It returns an error if the token's total validity, counted from its iat claim, is much longer
 // than r.Lifetime, even if the token expires soon. Revocations are stored only for about
 // r.Lifetime, so such a token could otherwise be used after its revocation has expired.
-func (r *TokenRules) tokenStampOf(claims map[string]any, sessionEnd time.Time) (s TokenStamp, err error) {
-	if id := claimString(claims["jti"]); id != "" && len(r.AuthIDPrefix)+len(id) <= maxHelloFieldBytes {
-		s.ID = r.AuthIDPrefix + id
+func (r *TokenRules) tokenStampOf(claims jsonValue, sessionEnd time.Time) (s TokenStamp, err error) {
+	if id := claimString(claims.member("jti")); id != "" && len(r.AuthIDPrefix)+len(id) <= maxHelloFieldBytes {
+		s.ID = r.AuthIDPrefix + strings.Clone(id) // a session must not retain the whole payload
 	}
 
-	iat, _ := claims["iat"].(json.Number)
-	seconds, _ := iat.Float64()
+	seconds := claims.member("iat").number()
 	if seconds < 1 || seconds > float64(sessionEnd.Unix()) { // iat is missing, or is not in seconds
 		return s, nil
 	}

@@ -36,8 +36,9 @@ func NewVerifyFunc(
 
 	// The parser needs no list of algorithms, because candidateKeysFor restricts them. Base64
 	// padding is allowed because AWS load balancers pad their tokens.
-	parser := jwt.NewParser(jwt.WithExpirationRequired(), jwt.WithTimeFunc(now), jwt.WithLeeway(leeway),
-		jwt.WithIssuer(rules.Issuer), jwt.WithJSONNumber(), jwt.WithPaddingAllowed())
+	parser := jwt.NewParser(jwt.WithPaddingAllowed(), jwt.WithoutClaimsValidation())
+	validator := jwt.NewValidator(jwt.WithExpirationRequired(), jwt.WithTimeFunc(now), jwt.WithLeeway(leeway),
+		jwt.WithIssuer(rules.Issuer))
 
 	return func(token string) (u *User, sessionEnd time.Time, err error) {
 		switch {
@@ -50,16 +51,17 @@ func NewVerifyFunc(
 			return nil, sessionEnd, unverifiedSignatureError{err}
 		}
 
-		claims := jwt.MapClaims{}
+		var payload tokenPayload
 		var noKey error
 		var candidates any
 		triedKeys := keys()
-		parsed, err := parser.ParseWithClaims(token, claims, func(t *jwt.Token) (any, error) {
+		parsed, err := parser.ParseWithClaims(token, &payload, func(t *jwt.Token) (any, error) {
 			candidates, noKey = candidateKeysFor(t, triedKeys)
 			return candidates, noKey
 		})
 
-		expires, _ := claims.GetExpirationTime()
+		claims := payload.claims
+		expires, _ := payload.GetExpirationTime()
 		switch {
 		case noKey != nil, errors.Is(err, jwt.ErrTokenSignatureInvalid):
 			// A bad signature may also mean a new key, because issuers reuse or omit the kid.
@@ -68,11 +70,20 @@ func NewVerifyFunc(
 				err = unknownKeyError{err, newKeyArrivalCheck(parsed, triedKeys, keys)}
 			}
 			return nil, sessionEnd, err
-		case errors.Is(err, jwt.ErrTokenInvalidClaims): // the signature is valid, so the claims may be logged
-			return nil, sessionEnd, fmt.Errorf("%w: sub %.100v, iss %.100v, aud %.200v, exp %v",
-				err, claims["sub"], claims["iss"], claims["aud"], expires)
 		case err != nil:
 			return nil, sessionEnd, unverifiedSignatureError{err}
+		}
+
+		// The validator formats an error message even for a valid token, so plain cases skip it.
+		isPlainlyValid := expires != nil && now().Before(expires.Time) && payload.hasBegun(now()) &&
+			rules.matchesIssuer(claims.member("iss").text())
+		if !isPlainlyValid {
+			err = validator.Validate(&payload)
+		}
+		if err != nil { // the signature is valid, so the claims may be logged
+			return nil, sessionEnd, fmt.Errorf("%w: %w: sub %.100v, iss %.100v, aud %.200v, exp %v",
+				jwt.ErrTokenInvalidClaims, err, claims.member("sub").decode(), claims.member("iss").decode(),
+				claims.member("aud").decode(), expires)
 		}
 
 		if kind := nonLoginTokenKind(parsed.Header, claims); kind != "" {

@@ -50,12 +50,12 @@ func (ci *ClaimIndex) ensureIndexFor(r *Rules) {
 func (ci *ClaimIndex) buildIndex(r *Rules) {
 	*ci = ClaimIndex{Claims: ci.Claims, rules: r}
 
-	all := ci.Claims.decode()
+	all := jsonValue(ci.Claims.JSON())
 	var entries []string
 	for i, name := range r.templateClaimNames {
-		claim, _ := claimOf(all, name)
+		claim := claimOf(all, name)
 		values := slices.DeleteFunc(namesListedInClaim(name, claim), func(s string) bool { return s == "" })
-		if list, isList := claim.([]any); len(values) > 0 && (!isList || len(list) == len(values)) {
+		if len(values) > 0 && !hasUnusableElement(claim) {
 			ci.usableClaimMask |= 1 << i
 		}
 		for _, value := range values {
