@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gobwas/ws"
 	"golang.org/x/sys/unix"
 )
 
@@ -55,4 +56,17 @@ func TestExtendedLingerServesOnlyClientsThatRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The node must not wait for the EOF of a client that keeps its socket open after its close frame.
+func TestCloseFrameReleasesTheConnectionAtOnce(t *testing.T) {
+	s := serve(t, Config{Limits: Limits{Linger: 10 * patience}}, nil)
+	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
+
+	c.frame(ws.OpClose, true, ws.NewCloseFrameBody(ws.StatusGoingAway, ""))
+
+	if code, _ := c.closing(); code != ws.StatusGoingAway {
+		t.Errorf("the response has the code %d, want %d", code, ws.StatusGoingAway)
+	}
+	waitFor(t, "the connection is released", func() bool { return s.Stats().Connections == 0 })
 }

@@ -289,7 +289,11 @@ func (l *loop) writeRanges(c *conn, head uint32) {
 		if r := l.arena.ranges[head]; r.nextIndex == 0 {
 			head = 0
 			total = int(r.endOffset - r.start)
-			n, err = writeFD(int(c.fd), l.arena.buf[r.start:r.endOffset])
+			if c.hasFlag(flagEOF) && c.state == stateClosing {
+				n, err = writeLastFD(int(c.fd), l.arena.buf[r.start:r.endOffset])
+			} else {
+				n, err = writeFD(int(c.fd), l.arena.buf[r.start:r.endOffset])
+			}
 		} else {
 			head, total = l.arena.fillIovecs(head)
 			n, err = writevFD(int(c.fd), l.arena.iovecs)

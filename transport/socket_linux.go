@@ -62,6 +62,13 @@ func writeFD(fd int, p []byte) (n int, err error) {
 	return n, err
 }
 
+// writeLastFD is writeFD for a socket that is closed next, so that the data shares a segment with
+// the FIN.
+func writeLastFD(fd int, p []byte) (n int, err error) {
+	const flags = unix.MSG_NOSIGNAL | unix.MSG_MORE
+	return writeSyscall(unix.SYS_SENDTO, fd, unsafe.Pointer(unsafe.SliceData(p)), len(p), flags)
+}
+
 // writevFD is writeFD for several buffers.
 func writevFD(fd int, v []iovec) (n int, err error) {
 	message := unix.Msghdr{Iov: (*unix.Iovec)(unsafe.SliceData(v))}
