@@ -15,9 +15,10 @@ import (
 
 const (
 	spinningServerVariable = "KLEEBLATT_TEST_SPINNING_SERVER"
-	// idleUntilMonitorSleeps is how long the client pauses. The runtime's monitor thread checks
-	// every 10 ms whether the process is idle. A pause that is too short cannot fail the test.
-	idleUntilMonitorSleeps = 40 * time.Millisecond
+	// idleUntilMonitorSleeps is how long the client pauses. The guard's timer runs for up to 100 ms,
+	// and the runtime's monitor thread checks every 10 ms whether the process is idle. A pause that is
+	// too short cannot fail the test.
+	idleUntilMonitorSleeps = 130 * time.Millisecond
 )
 
 // On one CPU, a handler that computes must not keep other goroutines from running. The server needs
