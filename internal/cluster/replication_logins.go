@@ -29,8 +29,8 @@ type loginBatching struct {
 	deadline int64
 	// score increases when another change meets the deadline, and is halved when none does.
 	score int
-	// hasUrgentChange is set if a change other than a login, or a barrier, has occurred in this
-	// loop iteration.
+	// hasUrgentChange is set if a change that may not wait, or a barrier, has occurred in this loop
+	// iteration.
 	hasUrgentChange bool
 }
 
@@ -70,12 +70,23 @@ func (b *loginBatching) shouldDelay(now int64) bool {
 // flushTableChanges passes the table changes of this loop iteration to the links.
 func (c *Cluster) flushTableChanges(now int64) {
 	r := &c.tableReplication
-	switch b := &r.loginBatching; {
+	b := &r.loginBatching
+
+	// A login in the same iteration must not wait as long as a departure.
+	hasRemovals, mayWait := r.departureBatching.endIteration(now)
+	if hasRemovals && (!mayWait || b.lastLoginAt >= now) {
+		b.recordUrgentChange(now)
+	}
+
+	switch {
 	case b.hasUrgentChange:
 		b.hasUrgentChange = false
 		c.mesh.EndWriteDelay()
 	case b.shouldDelay(now) && r.hasUnannouncedChanges():
 		c.mesh.DelayWrites(b.deadline, c.sendTableChanges)
+		return
+	case mayWait:
+		c.mesh.DelayWrites(now+maxDepartureDelay, c.sendTableChanges)
 		return
 	}
 	c.sendTableChanges()
