@@ -21,10 +21,11 @@ Benchmarks kleeblatt against other routers, and a cluster against one node. All 
 workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
 is 1 if any message was lost, duplicated or reordered. If nats-server, centrifugo, bun or kleeblatt-floor is installed, it is measured too.
+The part node measures nats-server with and without JetStream.
 A cluster of Centrifugo also needs redis-server.
 
 The parts of docs/internals/performance.md are app, capacity, connections, node, cluster, workers, transports, recovery, latency, rooms,
-overhead, stress and streams.
+overhead, stress and streams. The further part "three" compares three nodes with three of NATS.
 
 With --against, it compares two kleeblatt binaries instead, each with its default number of workers and without the rivals.
 It prints their CPU times, latencies and memory, and marks those that are more than a tenth worse in the median.

@@ -73,7 +73,7 @@ func installedNATSOverWebSocket() *systems.System {
 
 // measureConnections runs the rounds of the part. Each round starts the servers in turn.
 func (r *run) measureConnections(ctx context.Context) error {
-	return r.runRoomTrials(ctx, connectionsName, (*trial).compareConnections)
+	return r.runRoomTrials(ctx, connectionsName, r.Rounds, (*trial).compareConnections)
 }
 
 func (t *trial) compareConnections(ctx context.Context) error {

@@ -31,7 +31,7 @@
 //
 // Imports: internal/testing/systems starts the programs, chaos/eval/scenario detects a complete
 // cluster and describes the machine, internal/ops/bench generates the load, and chaos/bench/nats
-// is its client for nats-server. The parts rooms and connections have their own generator,
-// chaos/bench/rooms, and the part app has chaos/bench/app, whose lower bound is chaos/bench/floor.
-// The part capacity runs simulated clusters, with chaos/bench/lockstep.
+// is its client for nats-server and JetStream. The parts rooms and connections have their own
+// generator, chaos/bench/rooms, and the part app has chaos/bench/app, whose lower bound is
+// chaos/bench/floor. The part capacity runs simulated clusters, with chaos/bench/lockstep.
 package compare

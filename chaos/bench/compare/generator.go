@@ -73,6 +73,9 @@ func Generate(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	if len(l.URLs) > 0 && strings.HasPrefix(l.URLs[0], "nats:") {
 		cfg.Dial = func(ctx context.Context, url string) (bench.Session, error) {
+			if l.Keep {
+				return nats.DialJetStream(ctx, url, cfg.Client.TLS)
+			}
 			return nats.DialTLS(ctx, url, cfg.Client.TLS)
 		}
 	}

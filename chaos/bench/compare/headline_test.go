@@ -80,25 +80,23 @@ func defaultWorkerCount(app *journal) string {
 	return median(appValues(app.results, oneNode.name, asInstalled, appWorkers), rounded)
 }
 
-// routingHeadline returns the ratios to the rivals that only route. It names their commit if
-// that is not the one of the part app.
+// routingHeadline returns the ratios of clients without options to the rivals. It names their commit
+// if that is not the one of the part app.
 func routingHeadline(app, connections, node *journal) string {
 	deliveries := func(server string) map[int]float64 {
 		return valuesByRound(connections.results, connectionsName, server, 0)
 	}
-	var saturated, paced [][]string
+
+	rows := saturatedRows(node.results)
 	for _, rival := range measuredServers(connections.results, connectionsName)[len(againstRivals.programs):] {
-		saturated = append(saturated, saturatedRows(node.results, rival)...)
 		// At a fixed rate, all servers deliver the same number of events per second.
-		cells := []string{"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0]}
-		for _, p := range againstRivals.programs {
-			cells = append(cells, headlineRatio(ratios(deliveries(p.name), deliveries(rival))), absent)
-		}
-		paced = append(paced, cells)
+		rows = append(rows, []string{
+			"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0],
+			headlineRatio(ratios(deliveries(noOptions.name), deliveries(rival))), absent,
+		})
 	}
 
-	head := []string{"workload", "rival", "no options, by CPU", "by the clock", "plain, by CPU", "by the clock"}
-	table := blocks.Table(head, append(saturated, paced...))
+	table := blocks.Table([]string{"workload", "rival", "by CPU", "by the clock"}, rows)
 	table += generatorLimit(node.results)
 
 	if connections.Commit != app.Commit {
@@ -114,22 +112,22 @@ var saturatedWorkloads = []struct{ what, description string }{
 	{callsRow.what, "10 clients call a procedure that 4 others serve"},
 }
 
-// saturatedRows compares saturatedWorkloads with a rival.
-func saturatedRows(results []Result, rival string) (rows [][]string) {
+// saturatedRows compares each of saturatedWorkloads with the rivals that have run it.
+func saturatedRows(results []Result) (rows [][]string) {
 	byClock := func(r *bench.Report) float64 { return r.ReceivedRate }
 	for _, w := range saturatedWorkloads {
-		if len(rounds(results, w.what, rival, perSecond)) == 0 {
-			continue
-		}
+		for _, rival := range againstRivals.measuredRivals(results) {
+			if len(rounds(results, w.what, rival, perSecond)) == 0 {
+				continue
+			}
 
-		cells := []string{w.description, strings.Fields(rival)[0]}
-		for _, p := range againstRivals.programs {
+			cells := []string{w.description, strings.Fields(rival)[0]}
 			for _, value := range []func(*bench.Report) float64{perSecond, byClock} {
-				paired := ratios(rounds(results, w.what, p.name, value), rounds(results, w.what, rival, value))
+				paired := ratios(rounds(results, w.what, noOptions.name, value), rounds(results, w.what, rival, value))
 				cells = append(cells, headlineRatio(paired))
 			}
+			rows = append(rows, cells)
 		}
-		rows = append(rows, cells)
 	}
 	return rows
 }
@@ -139,15 +137,13 @@ func saturatedRows(results []Result, rival string) (rows [][]string) {
 func generatorLimit(results []Result) string {
 	var limited, all int
 	for _, w := range saturatedWorkloads {
-		for _, p := range againstRivals.programs {
-			all += len(rounds(results, w.what, p.name, perSecond))
-			limited += len(rounds(results, w.what, p.name, func(r *bench.Report) float64 {
-				if r.Bottleneck == "" {
-					return 0
-				}
-				return perSecond(r)
-			}))
-		}
+		all += len(rounds(results, w.what, noOptions.name, perSecond))
+		limited += len(rounds(results, w.what, noOptions.name, func(r *bench.Report) float64 {
+			if r.Bottleneck == "" {
+				return 0
+			}
+			return perSecond(r)
+		}))
 	}
 
 	share := fmt.Sprintf("%d of its %d runs", limited, all)
@@ -180,6 +176,7 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 	record(&connections, connectionsName, "NATS 2", 5)
 	for server, report := range map[string]*bench.Report{
 		noOptions.name: {ReceivedRate: 9, Routers: &bench.RouterUsage{PerCPUSecond: 30}, Bottleneck: "the generator"},
+		"JetStream 2":  {ReceivedRate: 3, Routers: &bench.RouterUsage{PerCPUSecond: 5}},
 		"NATS 2":       {ReceivedRate: 10, Routers: &bench.RouterUsage{PerCPUSecond: 10}},
 	} {
 		node.results = append(node.results, Result{Round: 1, What: fanOutRow.what, Program: server, Report: report})
@@ -189,8 +186,9 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 	for _, want := range []string{
 		"| page close | 1.2 | **0.5** |",
 		"3.0 KB of memory in kleeblatt, and 2.0 KB in Centrifugo 6",
-		"| NATS | **0.8** | – | 1.2 | – |\n",
-		"| NATS | 3.0 | **0.9** | – | – |\n",
+		"| NATS | **0.8** | – |\n",
+		"| JetStream | 6.0 | 3.0 |\n",
+		"| NATS | 3.0 | **0.9** |\n",
 		"could not keep up in all of its runs",
 		"notice a dead node as soon | 2.5 |",
 	} {

@@ -31,12 +31,12 @@ func TestPagesMatchResults(t *testing.T) {
 	}
 }
 
-// publishedBlocks returns the generated blocks of the manual. The parts app and capacity, and the
-// two parts that compare plain routing with rivals, may be from other commits than the rest.
+// publishedBlocks returns the generated blocks of the manual. The parts app, capacity, connections
+// and node may be from other commits than the rest.
 func publishedBlocks(t *testing.T) map[string]string {
 	contents := map[string]string{}
 	journals := map[string]*journal{}
-	var rivals, others journal
+	var others journal
 	for _, p := range pageParts {
 		j, err := readJournal("testdata/results/" + p.name + ".jsonl.gz")
 		if err != nil {
@@ -51,15 +51,14 @@ func publishedBlocks(t *testing.T) map[string]string {
 			continue
 		}
 		contents[p.name] = p.table(j.results)
-		group := &others
 		if p.name == connectionsName || p.name == "node" {
-			group = &rivals
+			continue
 		}
-		if group.results != nil && j.conditions != group.conditions {
-			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, group.conditions)
+		if others.results != nil && j.conditions != others.conditions {
+			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, others.conditions)
 		}
-		group.conditions = j.conditions
-		group.results = append(group.results, j.results...)
+		others.conditions = j.conditions
+		others.results = append(others.results, j.results...)
 	}
 	j := journals[appName]
 	if strings.Contains(appTables(j.results), "| "+absent) || slices.ContainsFunc(j.results, func(r Result) bool {
@@ -72,7 +71,7 @@ func publishedBlocks(t *testing.T) map[string]string {
 	contents["app-page"] = wholePageTable(j.results)
 	contents["app-memory"] = appMemoryTable(j.results)
 	contents["app-pings"] = appPingsTable(j.results)
-	contents["conditions"] = conditionsText(j, &rivals, &others)
+	contents["conditions"] = conditionsText(j, journals[connectionsName], journals["node"], &others)
 
 	capacity := journals[capacityName]
 	if strings.Contains(capacityTables(capacity.results), absent) {
@@ -91,7 +90,7 @@ func publishedBlocks(t *testing.T) map[string]string {
 
 // conditionsText has the conditions of the published tables, and names the groups whose conditions
 // differ from those of the others.
-func conditionsText(app, rivals, others *journal) string {
+func conditionsText(app, connections, node, others *journal) string {
 	rest := journal{conditions: others.conditions, results: slices.Clone(others.results)}
 	text := ""
 	for _, group := range []struct {
@@ -99,7 +98,8 @@ func conditionsText(app, rivals, others *journal) string {
 		*journal
 	}{
 		{"[An application](#an-application)", app},
-		{"[Many connections](#many-connections) and [One node](#one-node)", rivals},
+		{"[Many connections](#many-connections)", connections},
+		{"[One node](#one-node)", node},
 	} {
 		if group.conditions == rest.conditions {
 			rest.results = append(rest.results, group.results...)

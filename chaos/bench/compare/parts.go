@@ -33,10 +33,13 @@ var pageParts = []part{
 	experimentPart("streams", "streams and outboxes", streamExperiments),
 }
 
+// otherParts run only if they are named.
+var otherParts = []part{againstRivalCluster.part("three")}
+
 // selectedParts returns the parts that the options ask for.
 func (o *Options) selectedParts() ([]part, error) {
 	wanted := map[string]bool{"node": len(o.Parts) == 0}
-	parts := slices.Clone(pageParts)
+	parts := slices.Concat(pageParts, otherParts)
 	var names []string
 	for _, p := range parts {
 		names = append(names, p.name)

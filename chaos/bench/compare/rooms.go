@@ -49,15 +49,20 @@ const (
 
 // measureRooms runs the rounds of the rooms workload.
 func (r *run) measureRooms(ctx context.Context) error {
-	return r.runRoomTrials(ctx, roomsName, func(t *trial, ctx context.Context) error {
+	return r.runRoomTrials(ctx, roomsName, roomRounds, func(t *trial, ctx context.Context) error {
 		return t.withRooms(ctx, t.raiseRoomRate)
 	})
 }
 
 // runRoomTrials runs the rounds of a part that records its own results.
-func (r *run) runRoomTrials(ctx context.Context, name string, measure func(*trial, context.Context) error) error {
+func (r *run) runRoomTrials(
+	ctx context.Context,
+	name string,
+	maxRounds int,
+	measure func(*trial, context.Context) error,
+) error {
 	return r.runExperiments(ctx, []experiment{{
-		figures: []figure{{what: name}}, rounds: roomRounds,
+		figures: []figure{{what: name}}, rounds: maxRounds,
 		measure: func(t *trial, ctx context.Context) ([]float64, error) { return nil, measure(t, ctx) },
 	}})
 }

@@ -226,8 +226,22 @@ func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []s
 	if !t.hasRivals {
 		return running, nil
 	}
+
+	if nodes := t.programs[0].nodes; nodes > 1 {
+		if s := installedNATSCluster(); s != nil {
+			err = start(s, program{system: natsSystem, nodes: nodes, cpus: 1})
+		}
+		return running, err
+	}
+
 	if s := installedNATS(withTLS); s != nil {
 		if err := start(s, program{system: natsSystem, nodes: 1, cpus: 1}); err != nil {
+			return running, err
+		}
+	}
+	if s := installedJetStream(withTLS); s != nil {
+		jetStream := program{system: jetStreamSystem, nodes: 1, cpus: 1, keep: true, once: true, onlyEvents: true}
+		if err := start(s, jetStream); err != nil {
 			return running, err
 		}
 	}

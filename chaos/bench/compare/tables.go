@@ -16,8 +16,9 @@ import (
 type table struct {
 	programs []program
 	rows     []row
-	// hasRivals adds NATS and the routers of Options.Also, and shows every throughput. Other tables
-	// show ratios, so that the page has one figure for each workload.
+	// hasRivals adds NATS, and for one node also JetStream and the routers of Options.Also. Such a
+	// table shows every throughput. Others show ratios, so that the page has one figure for each
+	// workload.
 	hasRivals     bool
 	showsBaseline bool // the baseline's throughput is in no other table
 }
@@ -99,6 +100,12 @@ var againstRivals = table{
 		singleCallRow,
 		{what: "TCP connection to WELCOME", load: load{Flow: bench.Connect, Concurrency: 32}},
 	},
+}
+
+var againstRivalCluster = table{
+	hasRivals: true,
+	programs:  []program{{name: noOptions.name, system: "kleeblatt", nodes: 3, cpus: 1, keep: true, once: true}},
+	rows:      []row{fanOutRow, pairsRow},
 }
 
 var againstOneNode = table{

@@ -37,15 +37,11 @@ type rowCells func(throughputs func(program string) map[int]float64) []string
 // absoluteColumns has the throughputs of the table's programs, and for each rival its throughput
 // and their ratios to it.
 func (t *table) absoluteColumns(results []Result) ([]string, rowCells) {
-	var ours, rivals []string
+	var ours []string
 	for _, p := range t.programs {
 		ours = append(ours, p.name)
 	}
-	for _, r := range results {
-		if r.Round > 0 && !slices.Contains(ours, r.Program) && !slices.Contains(rivals, r.Program) {
-			rivals = append(rivals, r.Program)
-		}
-	}
+	rivals := t.measuredRivals(results)
 
 	head := slices.Clone(ours)
 	for _, rival := range rivals {
@@ -67,6 +63,17 @@ func (t *table) absoluteColumns(results []Result) ([]string, rowCells) {
 		}
 		return cells
 	}
+}
+
+// measuredRivals returns the programs in results that are not the table's own.
+func (t *table) measuredRivals(results []Result) (rivals []string) {
+	for _, r := range results {
+		isOurs := slices.ContainsFunc(t.programs, func(p program) bool { return p.name == r.Program })
+		if r.Round > 0 && !isOurs && !slices.Contains(rivals, r.Program) {
+			rivals = append(rivals, r.Program)
+		}
+	}
+	return rivals
 }
 
 // ratioColumns has each program's ratio to the first one.

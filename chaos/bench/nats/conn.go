@@ -31,7 +31,7 @@ const (
 // hello is the client's handshake. It disables echo, because a WAMP publisher
 // does not receive its own events either.
 const hello = `CONNECT {"verbose":false,"pedantic":false,"tls_required":false,"name":"kleeblatt-chaos","lang":"go",` +
-	`"version":"1","protocol":1,"echo":false,"headers":false}` + "\r\nPING\r\n"
+	`"version":"1","protocol":1,"echo":false,"headers":true}` + "\r\nPING\r\n"
 
 // conn is a connection to a server that has completed the handshake.
 type conn struct {
@@ -179,6 +179,8 @@ func (c *conn) read() (lineKind, error) {
 		switch {
 		case bytes.HasPrefix(line, []byte("MSG ")):
 			return isMessage, c.message(line[len("MSG "):])
+		case bytes.HasPrefix(line, []byte("HMSG ")):
+			return isMessage, c.messageWithHeaders(line[len("HMSG "):])
 		case string(line) == "PONG":
 			return isPong, nil
 		case string(line) == "PING":
@@ -214,6 +216,23 @@ func (c *conn) message(line []byte) error {
 	m.number, _ = digits(subject[bytes.LastIndexByte(subject, '.')+1:])
 	m.reply = append(m.reply[:0], reply...) // copied, because reading the payload may overwrite line
 	return c.payload(int(n))
+}
+
+// messageWithHeaders is like message for "HMSG subject subscription [reply] headers size", where
+// size includes the headers. It drops the headers and the reply subject.
+func (c *conn) messageWithHeaders(line []byte) error {
+	if err := c.message(line); err != nil {
+		return err
+	}
+
+	m := &c.msg
+	headerBytes, ok := digits(m.reply[bytes.LastIndexByte(m.reply, ' ')+1:])
+	if !ok || headerBytes > uint64(len(m.payload)) {
+		return errors.New("the server sent a message with an invalid header size")
+	}
+	m.payload = m.payload[headerBytes:]
+	m.reply = m.reply[:0]
+	return nil
 }
 
 var space = []byte{' '}

@@ -1,6 +1,7 @@
 // Package nats is a minimal NATS client for comparisons with nats-server. It
 // implements only the part of the documented client protocol that benchmarks
-// and scenarios need: INFO, CONNECT, PING, PONG, SUB, UNSUB, PUB and MSG.
+// and scenarios need: INFO, CONNECT, PING, PONG, SUB, UNSUB, PUB, HPUB, MSG
+// and HMSG. jetstream.go adds the few JetStream requests that a benchmark needs.
 //
 // This package is not a public API, so its names can change in any release.
 //

@@ -39,6 +39,14 @@ func Dial(ctx context.Context, url string) (bench.Session, error) { return DialT
 
 // DialTLS is like [Dial], but uses TLS unless secure is nil. secure must have a ServerName.
 func DialTLS(ctx context.Context, url string, secure *tls.Config) (bench.Session, error) {
+	s, err := dialSession(ctx, url, secure)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func dialSession(ctx context.Context, url string, secure *tls.Config) (*session, error) {
 	c, err := dialTLS(ctx, url, secure)
 	if err != nil {
 		return nil, err
