@@ -22,8 +22,8 @@ type rules struct {
 	Groups []struct {
 		Name  string
 		Rules []struct {
-			Alert, Expr, For    string
-			Labels, Annotations map[string]string
+			Alert, Record, Expr, For string
+			Labels, Annotations      map[string]string
 		}
 	}
 }
@@ -79,13 +79,14 @@ var (
 	metricInQuery = regexp.MustCompile(`\b(up|(?:kleeblatt|process|go)_[a-z_]+)\b(?:\{([^}]*)\})?`)
 	matcher       = regexp.MustCompile(`(\w+)(?:=~|!~|!=|=)"`)
 	groupedBy     = regexp.MustCompile(`\bby \(([^)]*)\)`)
+	causesInQuery = regexp.MustCompile(`alertname=~?"Kleeblatt\(?([\w|]+)`)
 	inLegend      = regexp.MustCompile(`\{\{ ?(?:\$labels\.)?(\w+) ?\}\}`)
 )
 
 // strange returns a message for each metric or label in a query or its accompanying text that nodes
 // do not export.
 func strange(metrics map[string][]string, query, text string) (faults []string) {
-	labels := []string{"instance", "job"} // added by Prometheus
+	labels := []string{"instance", "job", "cluster", "namespace"} // added by Prometheus
 	asked := metricInQuery.FindAllStringSubmatch(query, -1)
 	if len(asked) == 0 {
 		faults = append(faults, "it asks for no metric")
@@ -140,6 +141,9 @@ func TestAlertRules(t *testing.T) {
 	seen := map[string]bool{}
 	for _, g := range readRules(t).Groups {
 		for _, r := range g.Rules {
+			if r.Record != "" {
+				continue
+			}
 			if seen[r.Alert] || !strings.HasPrefix(r.Alert, "Kleeblatt") {
 				t.Errorf("%q: no name of ours, or twice", r.Alert)
 			}
@@ -147,6 +151,16 @@ func TestAlertRules(t *testing.T) {
 			if r.Annotations["summary"] == "" || r.Annotations["description"] == "" || r.Labels["severity"] == "" {
 				t.Errorf("%s: no summary, description or severity", r.Alert)
 			}
+
+			// An alert sees only the current state of those that precede it.
+			for _, m := range causesInQuery.FindAllStringSubmatch(r.Expr, -1) {
+				for cause := range strings.SplitSeq(m[1], "|") {
+					if !seen["Kleeblatt"+cause] {
+						t.Errorf("%s is held back by Kleeblatt%s, which is not an earlier alert", r.Alert, cause)
+					}
+				}
+			}
+
 			for _, fault := range strange(metrics, r.Expr, r.Annotations["summary"]) {
 				t.Errorf("alert %s does not match the exported metrics: %s", r.Alert, fault)
 			}

@@ -57,8 +57,7 @@ func scrapeAll(c *e2e.Cluster, text string) scraped {
 }
 
 // TestProcessAlertRules freezes a node and runs the alert rules in promtool, with scrapes from
-// before and after. No rule may fire before the fault. Afterwards, exactly the matching rules must
-// fire, each after its delay.
+// before and after. No rule may fire before the fault. Afterwards, only one warning may fire.
 func TestProcessAlertRules(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
@@ -77,7 +76,7 @@ func TestProcessAlertRules(t *testing.T) {
 	after := scrapeAll(c, rules)
 
 	const (
-		firing = `count by (alertname, instance) (ALERTS{alertstate="firing"})`
+		firing = `count by (alertname, instance, severity) (ALERTS{alertstate="firing"})`
 		cutAt  = 4 // samples before the partition
 	)
 	type object map[string]any
@@ -91,13 +90,7 @@ func TestProcessAlertRules(t *testing.T) {
 		}
 		series = append(series, object{"series": name, "values": fmt.Sprintf("%sx%d %s", was, cutAt-1, is)})
 	}
-	var expected []object
-	for _, labels := range []string{
-		`{alertname="KleeblattDown", instance="n3"}`, `{alertname="KleeblattPartition", instance="n1"}`,
-		`{alertname="KleeblattPartition", instance="n2"}`,
-	} {
-		expected = append(expected, object{"labels": labels, "value": 1})
-	}
+	expected := []object{{"labels": `{alertname="KleeblattDown", instance="n3", severity="warning"}`, "value": 1}}
 	b, err := json.Marshal(object{ // JSON is valid YAML
 		"rule_files": []string{file}, "evaluation_interval": "15s",
 		"tests": []object{{"interval": "15s", "input_series": series, "promql_expr_test": []object{
