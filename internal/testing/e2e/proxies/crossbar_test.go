@@ -39,7 +39,7 @@ func TestNginxAndNodesFromCrossbar(t *testing.T) {
 	d := e2e.NewDemo(t)
 	public, internal := ports.New(t), ports.New(t)
 	original := testutil.TempFile(t, "config.json", fmt.Sprintf(crossbarWithTwoPorts, public, internal))
-	publicURL := fmt.Sprintf("ws://127.0.0.1:%d/wamp", public)
+	publicURL := fmt.Sprintf("ws://127.0.0.1:%d/wamp/", public) // Crossbar and the nodes ignore a final slash
 	internalURL := fmt.Sprintf("ws://127.0.0.1:%d/ws", internal)
 
 	// The six listeners get the first six of the demo's ports that gossip leaves free.
@@ -70,7 +70,7 @@ func TestNginxAndNodesFromCrossbar(t *testing.T) {
 			t.Errorf("calling %s over WebSocket: got %s and the error %v", procedure, got, err)
 		}
 
-		response, err := http.Post(fmt.Sprintf("http://127.0.0.1:%d/call", internal), "application/json",
+		response, err := http.Post(fmt.Sprintf("http://127.0.0.1:%d/call/", internal), "application/json",
 			strings.NewReader(fmt.Sprintf(`{"procedure":%q}`, procedure)))
 		if err != nil {
 			t.Fatal(err)
