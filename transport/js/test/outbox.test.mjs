@@ -65,6 +65,37 @@ test("the manual's examples deliver and reject records", async (t) => {
   await box.close();
 });
 
+test("the manual's background jobs outlast their producer, and absent and failing workers", async (t) => {
+  const file = temporaryFile(t);
+  const startProducer = async () => {
+    const session = await open(t, {auth: {ticket: tokenFor("backend")}});
+    const openInTestDirectory = (/** @type {any} */ _, /** @type {string} */ uri, /** @type {any} */ options) => openOutbox(session, uri, {...options, file});
+    return manualExample("services.md", 4, {session, openOutbox: openInTestDirectory}, "jobs");
+  };
+
+  // No worker runs yet.
+  const first = await startProducer();
+  await Promise.all(Array.from({length: 20}, (_, order) => first.send({order})));
+  await first.close();
+
+  const invoices = new Map();
+  let runs = 0;
+  const database = {
+    insertInvoiceIfAbsent(/** @type {string} */ key, /** @type {number} */ order) {
+      invoices.set(key, order);
+      if (++runs === 3) throw new WampError("app.error.lost_after_commit");
+    },
+  };
+  for (let replica = 0; replica < 2; replica++) await manualExample("services.md", 5, {session: await open(t), database});
+
+  const second = await startProducer();
+  await second.flush();
+  await second.close();
+
+  assert.deepEqual([...invoices.values()].sort((a, b) => a - b), [...Array(20).keys(), 1042, 1042]);
+  assert.equal(runs, invoices.size + 1);
+});
+
 test("status, onchange and flush follow the backlog", async (t) => {
   const [session, uri] = [await offlineSession(t), uniqueUri()];
   let changes = 0;
