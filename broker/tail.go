@@ -62,6 +62,7 @@ func (b *Broker) tailPublication(
 		if slot, ok := b.core.Sessions.ByID.Get(f.From.Session); ok {
 			publisher = slot
 			r.User = auth.LoggedAuthID(b.core.Sessions.BySlot[slot].AuthID)
+			r.Agent = b.core.Sessions.Notes.Agent(slot)
 		}
 
 		b.fanout.nodeSlots = b.fanout.nodeSlots[:0]

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -73,9 +74,12 @@ var sessionsCommand = &command{
 	argsSynopsis: "[--admin NODE] [-o text|json] [WORD]…",
 	summary:      "list the sessions of the cluster",
 	help: `
-A session is listed if every WORD occurs in its ID, authid, role, realm, node, address or transport. The slowest
-readers are listed first, then the newest sessions. If the only WORD is a session's ID, its subscriptions,
+A session is listed if every WORD occurs in its ID, authid, role, realm, node, address, transport or agent. The
+slowest readers are listed first, then the newest sessions. If the only WORD is a session's ID, its subscriptions,
 registrations and last denials follow.
+
+The agent is the name that a client gives its program. The WORD old-secret finds the sessions that have logged in
+with a password or ticket that is no longer the first one of their user.
 ` + nodeSelectionHelp,
 }
 
@@ -213,11 +217,13 @@ func runSessions(ctx context.Context, args []string, io stdio) error {
 
 func printSessions(io stdio, s *admin.Sessions, searchWords []string) error {
 	w := tabwriter.NewWriter(io.stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "SESSION\tAUTHID\tROLE\tREALM\tNODE\tADDRESS\tTRANSPORT\tSINCE\tQUEUE (BYTES)")
+	fmt.Fprintln(w, "SESSION\tAUTHID\tROLE\tREALM\tNODE\tADDRESS\tTRANSPORT\tSINCE\tQUEUE (BYTES)\tAGENT")
 	for _, x := range s.Sessions {
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\n", x.ID, escapeNonGraphic(x.AuthID),
+		agent := strings.TrimSpace(cmp.Or(escapeNonGraphic(x.Agent), "-") + "  " + x.SecretNote())
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", x.ID, escapeNonGraphic(x.AuthID),
 			escapeNonGraphic(x.AuthRole), escapeNonGraphic(x.Realm), escapeNonGraphic(x.Node),
-			escapeNonGraphic(x.Address), escapeNonGraphic(x.Transport), x.Since.Local().Format(time.DateTime), x.Queue)
+			escapeNonGraphic(x.Address), escapeNonGraphic(x.Transport), x.Since.Local().Format(time.DateTime), x.Queue,
+			agent)
 	}
 	if err := w.Flush(); err != nil {
 		return err

@@ -160,7 +160,7 @@ func (p *tailPrinter) print(lines []admin.TailLine) error {
 
 func (p *tailPrinter) format(text *bytes.Buffer, l *admin.TailLine) {
 	text.WriteString(l.Time.Local().Format("15:04:05.000"))
-	for i, cell := range [...]string{l.Node, l.Kind, l.Realm, l.AuthID, l.URI} {
+	for i, cell := range [...]string{l.Node, l.Kind, l.Realm, admin.UserAndProgram(l.AuthID, l.Agent), l.URI} {
 		cell = printable.Word(cell)
 		p.widths[i] = max(p.widths[i], min(len(cell), widestTailColumn))
 		fmt.Fprintf(text, "  %-*s", p.widths[i], cmp.Or(cell, "-"))

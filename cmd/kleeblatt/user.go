@@ -21,7 +21,7 @@ import (
 
 var userCommand = &command{
 	name:         "user",
-	argsSynopsis: "[--role ROLE] [--authmethod METHOD] NAME",
+	argsSynopsis: "[--role ROLE] [--authmethod METHOD [--salt SALT]] NAME",
 	summary:      "generate a user entry for the configuration file",
 	help: `
 user prints one entry for each authentication method. Copy one of them to the users list. The command prompts for
@@ -46,6 +46,7 @@ func runUser(ctx context.Context, args []string, io stdio) error {
 	role := fs.String("role", "user", "`ROLE` of the user")
 	method := fs.String("authmethod", "",
 		"generate only the entry for this `METHOD`: "+strings.Join(config.NewUserMethods, ", "))
+	salt := fs.String("salt", "", "`SALT` of the user's current entry, which a second password must share")
 
 	args, err := parseFlags(fs, args)
 	switch {
@@ -55,6 +56,8 @@ func runUser(ctx context.Context, args []string, io stdio) error {
 		return usageErrorf("user takes one NAME")
 	case *method != "" && !slices.Contains(config.NewUserMethods, *method):
 		return usageErrorf("--authmethod %s is not one of %s", *method, strings.Join(config.NewUserMethods, ", "))
+	case *salt != "" && *method != auth.MethodScramShort && *method != auth.MethodCRA:
+		return usageErrorf("--salt requires --authmethod scram or --authmethod wampcra")
 	}
 
 	name := args[0]
@@ -72,7 +75,7 @@ func runUser(ctx context.Context, args []string, io stdio) error {
 	}
 
 	for _, m := range methods {
-		entry, private, err := config.GenerateUserEntry(name, *role, m, password)
+		entry, private, err := config.GenerateUserEntry(name, *role, m, *salt, password)
 		if err != nil {
 			return err
 		}

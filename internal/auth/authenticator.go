@@ -227,10 +227,10 @@ func (ui *UserInfo) toUser(q *Callout) (*User, error) {
 func (ui *UserInfo) craKey() (*CRAKey, error) {
 	k := &CRAKey{Key: []byte(ui.Secret), Salt: ui.Salt, Iterations: int(ui.Iterations), KeyLen: int(ui.KeyLen)}
 	if ui.Salt != "" && k.Iterations == 0 {
-		k.Iterations = defaultCRAIterations
+		k.Iterations = DefaultCRAIterations
 	}
 	if ui.Salt != "" && k.KeyLen == 0 {
-		k.KeyLen = defaultCRAKeyLen
+		k.KeyLen = DefaultCRAKeyLen
 	}
 
 	if ui.Secret == "" {

@@ -13,10 +13,15 @@ import (
 )
 
 // verifyTicket compares a ticket with the user's in constant time (TIK-01).
-func (u *User) verifyTicket(signature string, _ *Extra) (Extra, bool) {
-	a := sha256.Sum256([]byte(signature))
-	b := sha256.Sum256([]byte(u.Ticket))
-	return Extra{}, subtle.ConstantTimeCompare(a[:], b[:]) == 1
+func (u *User) verifyTicket(signature string, _ *Extra) (Extra, SecretID) {
+	given := sha256.Sum256([]byte(signature))
+	for _, ticket := range currentAndOld(u.Ticket, u.OldTicket) {
+		want := sha256.Sum256([]byte(ticket))
+		if subtle.ConstantTimeCompare(given[:], want[:]) == 1 {
+			return Extra{}, secretIDOf([]byte(ticket))
+		}
+	}
+	return Extra{}, 0
 }
 
 // CRAKey is a user's key for challenge-response authentication (advanced/authentication_cra). With
@@ -33,8 +38,8 @@ type CRAKey struct {
 // The default parameters of a salted wampcra key, for users whose configuration has only a
 // password. The comment on pbkdf2Iterations explains why the iteration count is low.
 const (
-	defaultCRAIterations = 4096
-	defaultCRAKeyLen     = 32
+	DefaultCRAIterations = 4096
+	DefaultCRAKeyLen     = 32
 	maxDerivedKeyBytes   = 1024 // the maximum length of a derived key in bytes
 )
 
@@ -46,10 +51,10 @@ func NewCRAKey(secret Secret, salt string, iterations, keyLen int) (*CRAKey, err
 	}
 
 	if iterations == 0 {
-		iterations = defaultCRAIterations
+		iterations = DefaultCRAIterations
 	}
 	if keyLen == 0 {
-		keyLen = defaultCRAKeyLen
+		keyLen = DefaultCRAKeyLen
 	}
 	if iterations < 1 || keyLen < 1 || keyLen > maxDerivedKeyBytes {
 		return nil, errors.New("auth: a salted key requires at least one iteration and a length of 1 to 1024 bytes")
@@ -85,11 +90,14 @@ func (e *Exchange) beginCRA(a *Attempt, random func() uint64) {
 		e.Challenge.KeyLen = uint64(k.KeyLen)
 	}
 
-	e.verifySignature = func(signature string, _ *Extra) (Extra, bool) {
-		h := hmac.New(sha256.New, k.Key)
-		h.Write([]byte(challenge))
-		want := base64.StdEncoding.EncodeToString(h.Sum(nil))
-		return Extra{}, hmac.Equal([]byte(signature), []byte(want))
+	e.verifySignature = func(signature string, _ *Extra) (Extra, SecretID) {
+		for _, k := range currentAndOld(k, e.user.OldCRA) {
+			want := base64.StdEncoding.EncodeToString(hmacSHA256(k.Key, challenge))
+			if hmac.Equal([]byte(signature), []byte(want)) {
+				return Extra{}, secretIDOf(k.Key)
+			}
+		}
+		return Extra{}, 0
 	}
 }
 

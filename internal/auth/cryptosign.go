@@ -110,11 +110,11 @@ func (r *Realm) challengePublicKey(
 		Signature:      routerProof.Signature,
 	}
 
-	x.verifySignature = func(signature string, _ *Extra) (Extra, bool) {
+	x.verifySignature = func(signature string, _ *Extra) (Extra, SecretID) {
 		signedData, err := hex.DecodeString(signature)
 		// The value is the signature followed by the signed message (CSG-02).
 		if err != nil || len(signedData) != ed25519.SignatureSize+challengeBytes {
-			return Extra{}, false
+			return Extra{}, 0
 		}
 
 		message := signedData[ed25519.SignatureSize:]
@@ -124,7 +124,11 @@ func (r *Realm) challengePublicKey(
 			subtle.XORBytes(boundChallenge[:], boundChallenge[:], channel)
 			bindingMatches = bindingMatches || subtle.ConstantTimeCompare(message, boundChallenge[:]) == 1
 		}
-		return Extra{}, ed25519.Verify(key[:], message, signedData[:ed25519.SignatureSize]) && bindingMatches
+
+		if !ed25519.Verify(key[:], message, signedData[:ed25519.SignatureSize]) || !bindingMatches {
+			return Extra{}, 0
+		}
+		return Extra{}, secretIDOf(key[:])
 	}
 	return Outcome{Exchange: x}
 }

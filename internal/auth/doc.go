@@ -19,6 +19,10 @@
 // a real user. Its refusal takes the same time and has the same text as that of a wrong password.
 // [Credentials] implements the client side of each method.
 //
+// A user may also have an old password or ticket. The client does not say which one it has, so it
+// gets one challenge, and its response is verified against both. The session's [SecretID] shows
+// later whether it has used the old one, even if that was the only one at the time.
+//
 // [Rules] specify which actions a role may perform on which URIs. They are evaluated for every
 // action of a session whose role has rules. A rule may be a template, whose placeholders take the
 // values of a [Subject]: its authid, its realm, and the [Claims] from its token or authenticator.

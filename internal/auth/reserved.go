@@ -17,8 +17,11 @@ func newReservedCredentials(base *reservedCredentials) *reservedCredentials {
 
 func (c *reservedCredentials) addUser(u *User) {
 	c.authIDs[u.AuthID] = true
-	if u.Ticket != "" {
-		c.ticketHashes[sha256.Sum256([]byte(u.Ticket))] = true
+	if u.Ticket == "" {
+		return
+	}
+	for _, ticket := range currentAndOld(u.Ticket, u.OldTicket) {
+		c.ticketHashes[sha256.Sum256([]byte(ticket))] = true
 	}
 }
 

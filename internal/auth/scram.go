@@ -180,11 +180,14 @@ func (e *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
 	fillRandom(routerNonce[:], random)
 	nonce += base64.StdEncoding.EncodeToString(routerNonce[:])
 
-	k := e.user.Scram
+	stored := currentAndOld(e.user.Scram, e.user.OldScram)
+	keys := stored
 	usesShortName := e.Method == MethodScramShort
-	if usesShortName && k.argon2TextKey != nil {
-		k = k.argon2TextKey
+	if usesShortName && keys[0].argon2TextKey != nil && keys[1].argon2TextKey != nil {
+		keys = [2]*ScramKey{keys[0].argon2TextKey, keys[1].argon2TextKey}
 	}
+
+	k := keys[0]
 	salt := base64.StdEncoding.EncodeToString(k.Salt)
 	e.Challenge = Extra{
 		Nonce:      nonce,
@@ -194,7 +197,7 @@ func (e *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
 		Memory:     uint64(k.Memory),
 	}
 
-	e.verifySignature = func(signature string, extra *Extra) (Extra, bool) {
+	e.verifySignature = func(signature string, extra *Extra) (Extra, SecretID) {
 		proof, err := base64.StdEncoding.DecodeString(signature)
 		nonceMatches := extra.Nonce == nonce || (usesShortName && extra.Nonce == "")
 		isUnbound := extra.ChannelBinding == "" && extra.BindingData == ""
@@ -207,14 +210,16 @@ func (e *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
 		// clients omit it, so try both forms.
 		for _, header := range []string{noChannelBindingHeader, ""} {
 			message := scramAuthMessage(e.user.AuthID, clientNonce, &e.Challenge, header)
-			if k.verifyProof(proof, message) && wellFormed {
-				return Extra{
-					Verifier:           base64.StdEncoding.EncodeToString(hmacSHA256(k.ServerKey, message)),
-					usesShortScramName: usesShortName,
-				}, true
+			for i, k := range keys {
+				if k.verifyProof(proof, message) && wellFormed {
+					return Extra{
+						Verifier:           base64.StdEncoding.EncodeToString(hmacSHA256(k.ServerKey, message)),
+						usesShortScramName: usesShortName,
+					}, secretIDOf(stored[i].StoredKey)
+				}
 			}
 		}
-		return Extra{}, false
+		return Extra{}, 0
 	}
 
 	return Outcome{Exchange: e}

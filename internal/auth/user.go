@@ -20,9 +20,15 @@ type User struct {
 	Realms    []string // the realms that the user may join; nil for all
 	Listeners []string // the names of the listeners on which the user may log in; nil for all
 
-	Ticket       Secret
-	CRA          *CRAKey // the key for challenge-response authentication (wampcra)
-	Scram        *ScramKey
+	Ticket Secret
+	CRA    *CRAKey // the key for challenge-response authentication (wampcra)
+	Scram  *ScramKey
+	// The old secrets are accepted too, while the ones above replace them. A key must have the same
+	// salt and cost parameters as its successor, because both share one challenge.
+	OldTicket Secret
+	OldCRA    *CRAKey
+	OldScram  *ScramKey
+
 	Keys         []PublicKey // the user's public keys for cryptosign
 	Certificates []string    // the SHA-256 hashes of the user's client certificates, in hex
 

@@ -37,10 +37,11 @@ type Counters struct {
 	Unanswered uint64 // auth callouts that got no usable response
 	// RechecksFailed counts the grants that could not be authorized again, because the authorizer
 	// failed.
-	RechecksFailed uint64
-	Crowded        uint64 // logins that a session limit has refused
-	Throttled      uint64 // times that a session was paused for exceeding its rate
-	RateClosed     uint64 // sessions closed for exceeding their rate
+	RechecksFailed  uint64
+	Crowded         uint64 // logins that a session limit has refused
+	OldSecretLogins uint64 // logins with the second password or ticket of a user
+	Throttled       uint64 // times that a session was paused for exceeding its rate
+	RateClosed      uint64 // sessions closed for exceeding their rate
 
 	// Oversized counts the messages that were refused, or lost their payload, because they exceeded
 	// the role's size limit or were nested too deeply.

@@ -24,6 +24,8 @@ type Table struct {
 	FollowsReach   AgentMarks // the sessions whose HELLO has wamp.DetailReachAbove
 	LeavesMinority AgentMarks // those of them whose client has searched for a better node
 
+	Notes LoginNotes
+
 	freeSlots      []uint32
 	ByConn         SlotIndex
 	ByID           SlotIndex
@@ -40,13 +42,7 @@ type AgentMarks []bool
 func (m *AgentMarks) Has(slot uint32) bool { return int(slot) < len(*m) && (*m)[slot] }
 
 func (m *AgentMarks) Set(slot uint32, isMarked bool) {
-	if isMarked == m.Has(slot) {
-		return
-	}
-	for int(slot) >= len(*m) {
-		*m = append(*m, false)
-	}
-	(*m)[slot] = isMarked
+	setAtSlot((*[]bool)(m), slot, isMarked)
 }
 
 func (t *Table) init() {
@@ -75,6 +71,7 @@ func (t *Table) AllocateSlot() uint32 {
 func (t *Table) ReleaseSlot(slot uint32) {
 	t.BySlot[slot] = Session{}
 	t.Receivers[slot] = Receiver{}
+	t.Notes.Begin(slot, nil)
 	t.freeSlots = append(t.freeSlots, slot)
 }
 

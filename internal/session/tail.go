@@ -29,6 +29,7 @@ func (t *TailRecorder) RecordOf(kind tail.Kind, slot uint32, uri string) tail.Re
 		Kind:    kind,
 		At:      t.core.Now,
 		User:    auth.LoggedAuthID(s.AuthID),
+		Agent:   t.core.Sessions.Notes.Agent(slot),
 		Session: s.ID,
 		URI:     wamp.PublicProcedure(uri),
 	}
@@ -120,6 +121,7 @@ func (t *TailRecorder) OnQuery(slot uint32, q *route.Query) {
 		r := t.RecordOf(tail.RecheckRequest, slot, wamp.ProcedureRecheckUser)
 		r.Text = "requested by " + wamp.Quoted(r.User)
 		r.User = auth.LoggedAuthID(q.Name)
+		r.Agent = ""
 		r.Session = 0
 		t.Add(&r)
 	}

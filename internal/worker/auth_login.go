@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"time"
+
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/session"
@@ -16,6 +18,7 @@ type pendingLogin struct {
 	realm        *route.Realm
 	roles        wamp.Roles
 	login        auth.Login
+	secret       auth.SecretID
 	extraDetails []byte     // additional session details, a dict in MessagePack; nil: none
 	welcomeExtra codec.Dict // the extra that an authenticator returned, in the client's serializer
 	// If the client has omitted its realm, these fields describe its HELLO in case it is assigned
@@ -36,6 +39,7 @@ type loginState struct {
 	badResponseLogLimiter session.LogLimiter
 	exceptionLogLimiter   session.LogLimiter // limits the log messages about their exceptions
 	renewalLogLimiter     session.LogLimiter // limits the log messages about refused token renewals
+	oldSecretLogLimiter   session.LogLimiter // limits the log messages about logins with an old secret
 
 	brokerFeatures, dealerFeatures []string // the features that WELCOME announces; never modified
 }
@@ -149,6 +153,7 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 		w.core.AbortForViolation(slot, x.strictViolation.Error())
 	case o.Principal != nil:
 		o.Principal.RecordCertificate(new(w.logins.channels.get(slot)))
+		x.secret = o.Secret
 		w.openSessionAndWelcome(slot, &x, o.Principal, &o.Welcome)
 	case o.Callout != nil:
 		w.callAuthenticator(slot, x, o.Callout)
@@ -172,6 +177,29 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 			})
 		}
 		w.core.AbortSession(slot, o.Refusal.URI, o.Refusal.Text)
+	}
+}
+
+// oldSecretLogInterval is the least time between two log messages about logins with an old secret.
+const oldSecretLogInterval = int64(10 * time.Second)
+
+// recordSecret notes the password or ticket of a new session. It also counts and logs the use of an
+// old one, because a short session is gone before an operator lists the sessions.
+func (w *Worker) recordSecret(slot uint32, peer string, secret auth.SecretID) {
+	w.core.Sessions.Notes.SetSecret(slot, secret)
+	if secret == 0 || !w.core.Sessions.UsesOldSecret(slot, w.logins.channels.listenerOf(slot)) {
+		return
+	}
+
+	w.core.Stats.OldSecretLogins++
+	if w.logins.oldSecretLogLimiter.Allow(w.core.Now, oldSecretLogInterval) {
+		text := "user " + wamp.Quoted(
+			w.core.Sessions.BySlot[slot].AuthID,
+		) + " has logged in with its old secret from " +
+			peer + ", with the agent " + wamp.Quoted(
+			w.core.Sessions.Notes.Agent(slot),
+		) + ": give that program the new one"
+		w.core.EmitEffect(session.Effect{Kind: session.FxLog, Level: 4, Text: text})
 	}
 }
 

@@ -74,6 +74,8 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		return
 	}
 
+	w.core.Sessions.Notes.Begin(slot, h.Agent)
+
 	var realm *route.Realm
 	switch {
 	case m.URI == nil:
@@ -143,6 +145,7 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	if _, taken := w.core.Sessions.ByID.Get(id); taken {
 		id = w.core.NewSessionID() // another session has drawn the same id while this one was challenged
 	}
+	peer := w.logins.channels.get(slot).Peer
 	w.logins.channels.endLogin(slot)
 
 	r := &w.core.Sessions.Receivers[slot]
@@ -213,6 +216,7 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	w.core.Tail.OnLogin(slot, p)
 	w.core.Stats.JoinTimes.Add(w.core.Now - x.helloAt)
 	r.AuthMethod = p.MethodCode()
+	w.recordSecret(slot, peer, x.secret)
 
 	w.core.EmitEffect(session.Effect{Kind: session.FxSetMessageLimit, Conn: r.Conn, N: int64(s.Role.MessageBytes)})
 	at := len(w.core.Arena)

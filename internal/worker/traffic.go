@@ -34,6 +34,7 @@ func (w *Worker) sessionTrafficRow(slot uint32, queued int, now int64) traffic.S
 		Realm:    s.Realm.Name,
 		AuthID:   traffic.TruncateName(s.AuthID),
 		AuthRole: traffic.TruncateName(s.AuthRole),
+		Agent:    w.core.Sessions.Notes.Agent(slot),
 		Queue:    queued,
 		Denials:  w.core.Diagnostics.DenialCount(slot),
 	}

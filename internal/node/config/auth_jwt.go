@@ -174,24 +174,17 @@ func (r *yamlReader) requireIssuerAndAudience(at location, j *JWT) {
 
 // readTokenSecrets reads a token issuer's HMAC secret. The value may also be a list, so that the
 // old and the new secret both work while the secret is being replaced.
-func (r *yamlReader) readTokenSecrets(at location, n ast.Node) (secrets []auth.Secret) {
-	values := []ast.Node{n}
-	if list, ok := n.(*ast.SequenceNode); ok {
-		values = list.Values
-	}
-	if len(values) == 0 {
-		r.parser.addProblem(at, "secret is empty: set at least one value, or remove the key")
-	}
-
-	for _, v := range values {
+func (r *yamlReader) readTokenSecrets(at location, n ast.Node) []auth.Secret {
+	return readEach(r, "secret", at, n, func(at location, v ast.Node) []auth.Secret {
 		earlierProblemCount := len(r.parser.problems)
-		secret := r.readSecret("secret", at, v)
-		if _, err := auth.SecretTokenKey(secret); err != nil && len(r.parser.problems) == earlierProblemCount {
-			r.parser.addProblem(at, "secret: %v", err)
+		secrets := r.readSecrets("secret", at, v)
+		for _, secret := range secrets {
+			if _, err := auth.SecretTokenKey(secret); err != nil && len(r.parser.problems) == earlierProblemCount {
+				r.parser.addProblem(at, "secret: %v", err)
+			}
 		}
-		secrets = append(secrets, secret)
-	}
-	return secrets
+		return secrets
+	})
 }
 
 // readClockSkewLeeway reads the tolerated clock skew of a token issuer. It returns nil for the

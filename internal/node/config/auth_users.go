@@ -27,6 +27,11 @@ type User struct {
 	Scram        *Scram
 	Cryptosign   []auth.PublicKey
 	Certificates []string // the SHA-256 hashes of the user's client certificates, in hex
+
+	// The second entries of the lists, which are accepted until a rotation ends.
+	OldTicket auth.Secret `shared:"omitzero"`
+	OldCRA    *CRA        `shared:"omitzero"`
+	OldScram  *Scram      `shared:"omitzero"`
 }
 
 // CRA is a WAMP-CRA credential: a secret, a password with a salt, or a key derived from a password.
@@ -104,11 +109,11 @@ func (r *yamlReader) readUser(n ast.Node) (u User, ok bool) {
 		case "listeners":
 			u.Listeners = r.readStrings(k, at, v)
 		case "ticket":
-			u.Ticket = r.readSecret(k, at, v)
+			u.Ticket, u.OldTicket = currentAndOld(r, k, at, r.readSecrets(k, at, v))
 		case "wampcra":
-			u.CRA = r.readCRACredential(k, at, v)
+			u.CRA, u.OldCRA = currentAndOld(r, k, at, readEach(r, k, at, v, r.readCRACredentials))
 		case "scram":
-			u.Scram = r.readScramCredential(k, at, v)
+			u.Scram, u.OldScram = currentAndOld(r, k, at, readEach(r, k, at, v, r.readScramCredentials))
 		case "certificate":
 			for _, s := range r.readStrings(k, at, v) {
 				u.Certificates = append(u.Certificates, r.normalizeFingerprint(at, s))
@@ -127,6 +132,9 @@ func (r *yamlReader) readUser(n ast.Node) (u User, ok bool) {
 
 	if len(r.parser.problems) == earlierProblemCount && (u.AuthID == "" || u.Role == "") {
 		r.parser.addProblem(r.locationOf(n), "a user requires an authid and a role")
+	}
+	if len(r.parser.problems) == earlierProblemCount {
+		r.requireSameChallenge(r.locationOf(n), &u)
 	}
 	return u, len(r.parser.problems) == earlierProblemCount
 }
@@ -148,19 +156,24 @@ func (r *yamlReader) normalizeFingerprint(at location, s string) string {
 	return plain
 }
 
-func (r *yamlReader) readCRACredential(key string, at location, n ast.Node) *CRA {
-	c := &CRA{}
+// readCRACredentials returns a credential for each secret or key that n lists.
+func (r *yamlReader) readCRACredentials(at location, n ast.Node) (credentials []*CRA) {
+	const key = "wampcra"
 	if !isCredentialMapping(n) {
-		c.Secret = r.readSecret(key, at, n)
-		return c
+		for _, secret := range r.readSecrets(key, at, n) {
+			credentials = append(credentials, &CRA{Secret: secret})
+		}
+		return credentials
 	}
 
+	var c CRA
+	var secrets, keys []auth.Secret
 	r.forEachKey(n, key, craKeys, func(k string, at location, v ast.Node) {
 		switch k {
 		case "secret":
-			c.Secret = r.readSecret(k, at, v)
+			secrets = r.readSecrets(k, at, v)
 		case "key":
-			c.Key = r.readSecret(k, at, v)
+			keys = r.readSecrets(k, at, v)
 		case "salt":
 			c.Salt = r.readString(k, at, v)
 		case "iterations":
@@ -171,27 +184,39 @@ func (r *yamlReader) readCRACredential(key string, at location, n ast.Node) *CRA
 	})
 
 	switch {
-	case (c.Secret == "") == (c.Key == ""):
+	case (secrets == nil) == (keys == nil):
 		r.parser.addProblem(at, "wampcra takes either a secret or a derived key")
-	case c.Key != "" && (c.Salt == "" || c.Iterations == 0):
+	case keys != nil && (c.Salt == "" || c.Iterations == 0):
 		r.parser.addProblem(at, "wampcra: a derived key requires the salt and iterations used to derive it")
 	}
-	return c
+
+	for _, c.Secret = range secrets {
+		credentials = append(credentials, new(c))
+	}
+	for _, c.Key = range keys {
+		credentials = append(credentials, new(c))
+	}
+	return credentials
 }
 
-func (r *yamlReader) readScramCredential(key string, at location, n ast.Node) *Scram {
-	c := &Scram{}
+// readScramCredentials returns a credential for each password that n lists, or for its derived keys.
+func (r *yamlReader) readScramCredentials(at location, n ast.Node) (credentials []*Scram) {
+	const key = "scram"
 	if !isCredentialMapping(n) {
-		c.Password = r.readSecret(key, at, n)
-		return c
+		for _, password := range r.readSecrets(key, at, n) {
+			credentials = append(credentials, &Scram{Password: password})
+		}
+		return credentials
 	}
 
+	var c Scram
+	var passwords []auth.Secret
 	earlierProblemCount := len(r.parser.problems)
 	var salt, stored, server string
 	r.forEachKey(n, key, scramKeys, func(k string, at location, v ast.Node) {
 		switch k {
 		case "password":
-			c.Password = r.readSecret(k, at, v)
+			passwords = r.readSecrets(k, at, v)
 		case "stored_key", "stored-key":
 			stored = r.readString(k, at, v)
 			r.parser.secretYAMLNodes[v] = true
@@ -222,7 +247,7 @@ func (r *yamlReader) readScramCredential(key string, at location, n ast.Node) *S
 		r.parser.addProblem(at, "scram: the salt for %s must be hexadecimal", c.KDF)
 	case salt != "" && c.Salt == nil:
 		r.parser.addProblem(at, "scram: the salt must be base64")
-	case (c.Password == "") == !hasDerivedKeys:
+	case (passwords == nil) == !hasDerivedKeys:
 		r.parser.addProblem(at, "scram takes either a password, or a derived stored_key and server_key")
 	case hasDerivedKeys && lacksDerivedPart:
 		r.parser.addProblem(at,
@@ -236,7 +261,14 @@ func (r *yamlReader) readScramCredential(key string, at location, n ast.Node) *S
 			r.parser.addProblem(at, "%s", strings.TrimPrefix(err.Error(), "auth: "))
 		}
 	}
-	return c
+
+	if hasDerivedKeys {
+		return []*Scram{&c}
+	}
+	for _, c.Password = range passwords {
+		credentials = append(credentials, new(c))
+	}
+	return credentials
 }
 
 // isCredentialMapping reports whether n is a mapping of a credential's parameters, as opposed to a
@@ -328,13 +360,18 @@ func (r *yamlReader) readPositiveInt(key string, at location, n ast.Node) int {
 func (r *yamlReader) readSecret(key string, at location, n ast.Node) auth.Secret {
 	secret := r.readRawSecret(key, at, n)
 
-	_, isReference := n.(ast.MapNode)
-	_, isVariable := r.parser.variableReferences[n]
-	if (isReference || isVariable) && hasSurroundingSpace(string(secret)) {
+	if r.isReference(n) && hasSurroundingSpace(string(secret)) {
 		r.parser.addWarning(at, "%s begins or ends with white space, which counts as a part of the secret: "+
 			"remove it from the file or variable, unless the other side uses it too", key)
 	}
 	return secret
+}
+
+// isReference reports whether a secret comes from a file or a variable.
+func (r *yamlReader) isReference(n ast.Node) bool {
+	_, isMapping := n.(ast.MapNode)
+	_, isVariable := r.parser.variableReferences[n]
+	return isMapping || isVariable
 }
 
 // hasSurroundingSpace reports whether a secret is text that begins or ends with white space. In a

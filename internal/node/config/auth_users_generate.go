@@ -1,10 +1,12 @@
 package config
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -26,24 +28,30 @@ const (
 // GenerateUserEntry returns the YAML text of an entry under users, for one authentication method.
 // If the method allows it, the entry has keys derived from the password instead of the password.
 // For cryptosign, GenerateUserEntry generates a key pair and also returns the private key, which
-// only the client needs. private is "" for the other methods.
-func GenerateUserEntry(authID, role, method string, password auth.Secret) (entry, private string, err error) {
-	salt := make([]byte, generatedSaltBytes)
-	rand.Read(salt)
+// only the client needs. private is "" for the other methods. salt is written as in an entry, or is
+// "" for a random one.
+func GenerateUserEntry(authID, role, method, salt string, password auth.Secret) (entry, private string, err error) {
+	random := make([]byte, generatedSaltBytes)
+	rand.Read(random)
 
 	credentialYAML := ""
 	switch method {
 	case auth.MethodTicket:
 		credentialYAML = strconv.Quote(string(password))
 	case auth.MethodCRA:
-		k, err := auth.NewCRAKey(password, hex.EncodeToString(salt), keyDerivationIterations, 0)
+		k, err := auth.NewCRAKey(password, cmp.Or(salt, hex.EncodeToString(random)), keyDerivationIterations, 0)
 		if err != nil {
 			return "", "", err
 		}
 		credentialYAML = fmt.Sprintf("{key: %q, salt: %q, iterations: %d, keylen: %d}",
 			k.Key, k.Salt, k.Iterations, k.KeyLen)
 	case auth.MethodScramShort:
-		k, err := auth.NewScramKey(auth.KDFPBKDF2, password, salt, keyDerivationIterations, 0)
+		decoded := auth.DecodeSalt(auth.KDFPBKDF2, cmp.Or(salt, base64.StdEncoding.EncodeToString(random)))
+		if decoded == nil {
+			return "", "", errors.New("the salt of scram must be base64: copy it from the user's entry")
+		}
+
+		k, err := auth.NewScramKey(auth.KDFPBKDF2, password, decoded, keyDerivationIterations, 0)
 		if err != nil {
 			return "", "", err
 		}

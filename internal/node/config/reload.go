@@ -37,6 +37,11 @@ func (c *Config) MayBecome(next *Config) error {
 			"all realms if that is intended", escapeForError(a))
 	}
 
+	if c.hasKeyAsLine(next) {
+		fail("has a cluster key with several lines, which would count as one new key: put each key in a file of " +
+			"its own, and list them as cluster_key_file: [CURRENT, NEXT]")
+	}
+
 	c.checkListenerReload(next, fail)
 
 	if len(c.Plugins) > 0 && !next.PluginsSaid {

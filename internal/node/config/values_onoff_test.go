@@ -168,7 +168,7 @@ func TestOffWordIsNotAName(t *testing.T) {
 // An empty secret, as an unfilled template produces, is reported as empty.
 func TestEmptySecret(t *testing.T) {
 	for value, want := range map[string]string{
-		`""`: "ticket is empty", `null`: "ticket is empty", ``: "ticket is empty", `[a]`: "not a list",
+		`""`: "ticket is empty", `null`: "ticket is empty", ``: "ticket is empty", `[[a]]`: "not a list",
 	} {
 		got := refused(t, "users:\n  - authid: joe\n    role: r\n    ticket: "+value+"\n")
 		if !strings.Contains(got, "k.yaml:4: ") || !strings.Contains(got, want) {

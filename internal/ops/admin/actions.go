@@ -56,6 +56,18 @@ type Session struct {
 	Transport string    `json:"transport"`
 	Since     time.Time `json:"since"` // when the session joined its realm
 	Queue     int       `json:"queue"` // the number of queued bytes that the client has not read yet
+
+	Agent string `json:"agent,omitempty"` // the name that the client has given its program in HELLO
+	// the session has logged in with a password or ticket that is no longer its user's first one
+	UsesOldSecret bool `json:"old_secret,omitempty"`
+}
+
+// SecretNote returns the word by which a search finds the sessions that use an old secret, or "".
+func (s *Session) SecretNote() string {
+	if s.UsesOldSecret {
+		return "old-secret"
+	}
+	return ""
 }
 
 // Has reports whether s matches the query, that is, whether it has the node and realm, and each
@@ -70,6 +82,7 @@ func (q *SessionQuery) Has(s *Session) bool {
 
 	text := strings.ToLower(strings.Join([]string{
 		strconv.FormatUint(s.ID, 10), s.AuthID, s.AuthRole, s.Realm, s.Node, s.Address, s.Transport,
+		s.Agent, s.SecretNote(),
 	}, "\n"))
 	return !slices.ContainsFunc(q.Words, func(word string) bool {
 		return !strings.Contains(text, strings.ToLower(word))

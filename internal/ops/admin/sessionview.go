@@ -16,6 +16,10 @@ type SessionDetail struct {
 	Since      time.Time `json:"since"`      // when the session joined
 	Queue      int       `json:"queue"`      // bytes that the client has not read yet
 
+	Agent string `json:"agent,omitempty"` // the name that the client has given its program in HELLO
+	// the session has logged in with a password or ticket that is no longer its user's first one
+	UsesOldSecret bool `json:"old_secret,omitempty"`
+
 	Token *SessionToken `json:"token,omitempty"` // the session's JSON Web Token; absent if it did not log in with one
 
 	// up to 1,000 of the session's subscriptions, sorted by URI

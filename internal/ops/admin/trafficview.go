@@ -2,6 +2,7 @@ package admin
 
 import (
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -146,9 +147,19 @@ type SessionRef struct {
 	// the session's user; "" if the session has ended, or its node does not replicate its sessions
 	// to other nodes' directories
 	AuthID string `json:"authid"`
+	Agent  string `json:"agent,omitempty"` // the session's program; "" if it is unknown
 }
 
-// String returns the user, the session and the node.
+// UserAndProgram returns an authid with the agent of its session, as in backend[orders/2.0]. It
+// omits the default agents of kleeblatt's clients, which name no program.
+func UserAndProgram(authID, agent string) string {
+	if agent == "" || strings.HasPrefix(agent, "kleeblatt") {
+		return authID
+	}
+	return authID + "[" + agent + "]"
+}
+
+// String returns the user, its program, the session and the node.
 func (s SessionRef) String() string {
 	session := "session " + strconv.FormatUint(s.ID, 10)
 	if s.Node != "" {
@@ -157,7 +168,7 @@ func (s SessionRef) String() string {
 	if s.AuthID == "" {
 		return session
 	}
-	return s.AuthID + " (" + session + ")"
+	return UserAndProgram(s.AuthID, s.Agent) + " (" + session + ")"
 }
 
 // SessionTraffic describes one session. "In" is from the client to the router.
@@ -167,6 +178,7 @@ type SessionTraffic struct {
 	Realm       string  `json:"realm"`
 	AuthID      string  `json:"authid"`
 	AuthRole    string  `json:"authrole"`
+	Agent       string  `json:"agent,omitempty"` // the name that the client has given its program in HELLO
 	MessagesIn  float64 `json:"messages_in_per_s"`
 	MessagesOut float64 `json:"messages_out_per_s"`
 	BytesIn     float64 `json:"bytes_in_per_s"`

@@ -50,7 +50,7 @@ func buildSessionDetail(e Executor, r *worker.SessionReport) *admin.SessionDetai
 	serializer := r.Serializer.String()
 	d := &admin.SessionDetail{
 		ID: s.ID, Node: s.Node, Realm: s.Realm, AuthID: s.AuthID, AuthRole: s.AuthRole,
-		Peer: s.Address, Since: s.Since, Queue: s.Queue,
+		Peer: s.Address, Since: s.Since, Queue: s.Queue, Agent: s.Agent, UsesOldSecret: s.UsesOldSecret,
 		Transport: strings.Replace(s.Transport, " "+serializer, "", 1), Serializer: serializer,
 		Subscriptions: []admin.Subscription{}, SubscriptionsTotal: r.SubscriptionsTotal,
 		Registrations: []admin.Registration{}, RegistrationsTotal: r.RegistrationsTotal,

@@ -125,26 +125,38 @@ func formatMeanDuration(c *traffic.CalleeRow) string {
 }
 
 func sessionRef(s traffic.SessionRef) admin.SessionRef {
-	return admin.SessionRef{ID: s.ID, Node: s.Node, AuthID: s.AuthID}
+	return admin.SessionRef{ID: s.ID, Node: s.Node, AuthID: s.AuthID, Agent: s.Agent}
 }
 
-// fillCalleeAuthIDs fills in each callee's missing authid from the report's list of sessions. A
-// callee's statistics come from the caller's node, which does not know the authid if the callee's
-// node does not replicate its sessions.
-func fillCalleeAuthIDs(r *traffic.Report) {
-	authIDBySession := map[uint64]string{}
+// fillSessionNames completes the callees, callers and publishers from the report's list of
+// sessions. Only a session's own node knows its agent. A callee's statistics come from the caller's
+// node, which also lacks the authid if the callee's node does not replicate its sessions.
+func fillSessionNames(r *traffic.Report) {
+	rowBySession := map[uint64]*traffic.SessionRow{}
 	for i := range r.Sessions {
-		authIDBySession[r.Sessions[i].ID] = r.Sessions[i].AuthID
+		rowBySession[r.Sessions[i].ID] = &r.Sessions[i]
+	}
+	fill := func(s *traffic.SessionRef) {
+		if row := rowBySession[s.ID]; row != nil {
+			s.AuthID = cmp.Or(s.AuthID, row.AuthID)
+			s.Agent = row.Agent
+		}
 	}
 
 	for i := range r.Procedures {
 		p := &r.Procedures[i]
 		for j := range p.ByCallee {
-			c := &p.ByCallee[j]
-			c.AuthID = cmp.Or(c.AuthID, authIDBySession[c.ID])
+			fill(&p.ByCallee[j].SessionRef)
 		}
 		if e := p.LatestError; e != nil {
-			e.Callee.AuthID = cmp.Or(e.Callee.AuthID, authIDBySession[e.Callee.ID])
+			fill(&e.Caller)
+			fill(&e.Callee)
+		}
+	}
+
+	for i := range r.Topics {
+		if p := &r.Topics[i].Publisher; rowBySession[p.ID] != nil {
+			p.Agent = rowBySession[p.ID].Agent
 		}
 	}
 }

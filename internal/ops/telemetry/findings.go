@@ -85,7 +85,7 @@ func newSessionProblem(s *traffic.SessionRow, rank float64, text string) rankedP
 		admin.Finding{
 			Realm:   s.Realm,
 			Session: id,
-			Text:    fmt.Sprintf("%s %s (session %s on %s)", s.AuthID, text, id, s.Node),
+			Text:    fmt.Sprintf("%s %s (session %s on %s)", admin.UserAndProgram(s.AuthID, s.Agent), text, id, s.Node),
 		}, rank,
 	}
 }
@@ -214,7 +214,7 @@ func describeLastPublisher(p traffic.Publisher) string {
 		return ""
 	}
 	return fmt.Sprintf(", last published by %s (session %d on %s)",
-		cmp.Or(p.AuthID, "a client that has left"), p.ID, p.Node)
+		cmp.Or(admin.UserAndProgram(p.AuthID, p.Agent), "a client that has left"), p.ID, p.Node)
 }
 
 // sessionProblems returns a problem for each session for which the describe function returns a
@@ -224,7 +224,7 @@ func sessionProblems(
 	r *traffic.Report,
 	describe func(*traffic.SessionRow) (key, text string, rank float64),
 ) (found []rankedProblem) {
-	problemIndexByKey := map[[2]string]int{}
+	problemIndexByKey := map[[3]string]int{}
 	var similarSessionCounts []int
 	for i := range r.Sessions {
 		s := &r.Sessions[i]
@@ -234,8 +234,8 @@ func sessionProblems(
 		}
 
 		c := newSessionProblem(s, rank, text)
-		if at, known := problemIndexByKey[[2]string{s.Realm, key}]; !known {
-			problemIndexByKey[[2]string{s.Realm, key}] = len(found)
+		if at, known := problemIndexByKey[[3]string{s.Realm, admin.UserAndProgram("", s.Agent), key}]; !known {
+			problemIndexByKey[[3]string{s.Realm, admin.UserAndProgram("", s.Agent), key}] = len(found)
 			found = append(found, c)
 			similarSessionCounts = append(similarSessionCounts, 0)
 		} else {

@@ -49,7 +49,7 @@ func (p pausedPublishers) describe(r *traffic.Report) string {
 	first := p[0]
 	duration := alarm.FormatDuration(time.Duration(first.PausedMillis) * time.Millisecond)
 	text := fmt.Sprintf(". It has paused the publisher %s (session %d on %s) for %s",
-		first.AuthID, first.ID, first.Node, duration)
+		admin.UserAndProgram(first.AuthID, first.Agent), first.ID, first.Node, duration)
 	if len(p) > 1 {
 		text += fmt.Sprintf(", and %d more", len(p)-1)
 	}

@@ -61,7 +61,7 @@ func latestErrorCell(e *admin.LatestError) cell {
 	}
 	return cell{
 		text: truncate(escapeNonPrinting(cmp.Or(e.Text, e.URI)), 2*maxColumnWidth) + " (caller " +
-			truncate(escapeNonPrinting(e.Caller.AuthID), maxColumnWidth) + ")",
+			truncate(escapeNonPrinting(admin.UserAndProgram(e.Caller.AuthID, e.Caller.Agent)), maxColumnWidth) + ")",
 	}
 }
 
@@ -109,7 +109,8 @@ var tableViews = []tableView{
 			return row{
 				[]cell{
 					nameCell(x.URI), nameCell(x.Realm), rateCell(x.Publications), rateCell(x.Deliveries),
-					sizeCell(x.Bytes), countCell(x.Subscribers), nameCell(x.LastPublisher.AuthID),
+					sizeCell(x.Bytes), countCell(x.Subscribers),
+					nameCell(admin.UserAndProgram(x.LastPublisher.AuthID, x.LastPublisher.Agent)),
 				},
 				hasFinding(t, x.Realm, x.URI, admin.FindingHotTopic), x.Estimated,
 			}
@@ -135,7 +136,8 @@ var tableViews = []tableView{
 			}
 
 			return row{[]cell{
-				nameCell(s.AuthID), countCell(s.ID), nameCell(s.AuthRole), nameCell(s.Realm), nameCell(s.Node),
+				nameCell(admin.UserAndProgram(s.AuthID, s.Agent)), countCell(s.ID),
+				nameCell(s.AuthRole), nameCell(s.Realm), nameCell(s.Node),
 				rateCell(s.MessagesIn + s.MessagesOut),
 				rateCell(s.MessagesIn), rateCell(s.MessagesOut), sizeCell(s.BytesIn), sizeCell(s.BytesOut), queue,
 				countCell(s.Dropped), countCell(s.Denials), nameCell(state),

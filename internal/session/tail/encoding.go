@@ -126,7 +126,7 @@ func appendRecord(b []byte, r *Record, withPayloads bool) []byte {
 		}
 		b = msgp.AppendStringFromBytes(appendNumbers(b, p.Size, uint64(p.Serializer), uint64(p.N)), p.Raw)
 	}
-	return b
+	return appendTexts(b, r.Agent)
 }
 
 func parseRecord(b []byte) (x Record, err error) {
@@ -148,6 +148,10 @@ func parseRecord(b []byte) (x Record, err error) {
 		p.Serializer = wamp.Serializer(r.ReadUint(wamp.SerializerBound - 1))
 		p.N = uint8(r.ReadUint(2))
 		p.Raw = r.ReadText()
+	}
+
+	if len(r.Unread) > 0 { // a node of release 0.13 sends no agent
+		readTexts(&r, &x.Agent)
 	}
 	return x, r.Err()
 }

@@ -24,6 +24,7 @@ type Line struct {
 	Kind    string `json:"kind"`
 	Realm   string `json:"realm,omitempty"`
 	AuthID  string `json:"authid,omitempty"`
+	Agent   string `json:"agent,omitempty"`
 	Session uint64 `json:"session,omitempty,string"`
 	Action  string `json:"action,omitempty"`
 	URI     string `json:"uri,omitempty"`
@@ -70,6 +71,7 @@ func lineOf(node string, r *Record, t *codec.Transcoder) Line {
 		Kind:        kindNames[r.Kind],
 		Realm:       r.Realm,
 		AuthID:      r.User,
+		Agent:       r.Agent,
 		Session:     r.Session,
 		Action:      r.Action,
 		URI:         r.URI,

@@ -51,6 +51,7 @@ type Record struct {
 	Kind        Kind
 	At          int64 // on the node's monotonic clock
 	Realm, User string
+	Agent       string
 	Session     uint64 // for a Delivery, that of the publisher
 	Action      string // the request that was refused or authorized
 	URI         string

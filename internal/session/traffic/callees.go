@@ -166,6 +166,7 @@ type SessionRef struct {
 	ID     uint64 `json:"id"`
 	Node   string `json:"node,omitempty"`
 	AuthID string `json:"authid,omitempty"` // the session's authid; "" if it is unknown
+	Agent  string `json:"-"`                // set after the reports are merged
 	// NodeSlot is the local index of the session's node. It is used until the cluster loop fills in
 	// the node's name.
 	NodeSlot uint8 `json:"-"`

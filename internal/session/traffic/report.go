@@ -141,6 +141,7 @@ type Publisher struct {
 	ID     uint64 `json:"id"`
 	Node   string `json:"node"`
 	AuthID string `json:"authid,omitempty"` // the publisher's authid; "" if the session has ended
+	Agent  string `json:"-"`                // set after the reports are merged
 }
 
 // SessionRow is the traffic of a session.
@@ -150,6 +151,7 @@ type SessionRow struct {
 	Realm       string  `json:"realm"`
 	AuthID      string  `json:"authid"`
 	AuthRole    string  `json:"authrole"`
+	Agent       string  `json:"agent,omitempty"`
 	MessagesIn  float64 `json:"messages_in,omitempty"`
 	MessagesOut float64 `json:"messages_out,omitempty"`
 	BytesIn     float64 `json:"bytes_in,omitempty"`

@@ -49,7 +49,7 @@ func (r *Report) keepRowsWithWords(words []string) {
 	r.keepURIs(func(k Key) bool { return hasWords(k.Realm, k.URI) })
 	r.Realms = slices.DeleteFunc(r.Realms, func(x RealmRow) bool { return !hasWords(x.Name) })
 	r.Sessions = slices.DeleteFunc(r.Sessions, func(s SessionRow) bool {
-		return !hasWords(strconv.FormatUint(s.ID, 10), s.AuthID, s.AuthRole, s.Realm, s.Node)
+		return !hasWords(strconv.FormatUint(s.ID, 10), s.AuthID, s.AuthRole, s.Realm, s.Node, s.Agent)
 	})
 }
 

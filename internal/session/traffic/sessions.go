@@ -262,7 +262,8 @@ func (m *Meter) RecordClosedSession(row SessionRow, now int64) {
 	row.Estimated = false
 
 	m.closedSessions = slices.DeleteFunc(m.closedSessions, func(c closedSession) bool {
-		return c.row.Realm == row.Realm && c.row.AuthID == row.AuthID && c.row.Slow == row.Slow
+		return c.row.Realm == row.Realm && c.row.AuthID == row.AuthID && c.row.Agent == row.Agent &&
+			c.row.Slow == row.Slow
 	})
 	// Evict a session with denied requests before a slow consumer, because slow consumers are
 	// rarer.

@@ -91,9 +91,17 @@ export function nodeName(name) {
   return abbreviations.get(name) ?? name;
 }
 
+/**
+ * Returns a user with its program, as in backend[orders/2.0]. The default agents of kleeblatt's clients name no program.
+ * @param {{authid?: string, agent?: string}} s
+ */
+export function userAndProgram({authid = "", agent = ""}) {
+  return !agent || agent.startsWith("kleeblatt") ? authid : `${authid}[${agent}]`;
+}
+
 /** @param {import("./types.js").SessionRef} s */
 export function sessionName(s) {
-  return (s.authid || "session " + s.id) + (s.node && " on " + nodeName(s.node));
+  return (userAndProgram(s) || "session " + s.id) + (s.node && " on " + nodeName(s.node));
 }
 
 /**

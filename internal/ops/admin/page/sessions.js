@@ -1,6 +1,6 @@
 // The view of sessions. It lists the most active ones, and its filter searches all sessions of the cluster.
 import {get, reason} from "./api.js";
-import {bytes, count, nodeName, plural, time, withNodeNames} from "./format.js";
+import {bytes, count, nodeName, plural, time, userAndProgram, withNodeNames} from "./format.js";
 import {link, params, uriKey} from "./route.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
@@ -21,10 +21,10 @@ let selected = {id: "", error: ""};
 
 /** @type {Table<Session>} */
 const table = new Table("sessions", {
-  key: (s) => s.id, sort: "-messages", filter: "Search by user, role, node, address or ID", selectable: true,
+  key: (s) => s.id, sort: "-messages", filter: "Search by user, program, role, node, address or ID", selectable: true,
   estimated: (s) => s.estimated, matches: (s) => search.key === searchKey() && search.rows.has(s.id),
   columns: [
-    {key: "user", title: "User", value: (s) => (s.authid || s.id) + (s.closed ? " (ended)" : "")},
+    {key: "user", title: "User", value: (s) => (userAndProgram(s) || s.id) + (s.closed ? " (ended)" : "")},
     {key: "role", title: "Role", value: (s) => s.authrole, width: 5, class: "minor"},
     {key: "realm", title: "Realm", value: (s) => s.realm, width: 6, class: "minor"},
     {key: "node", title: "Node", value: (s) => s.node, text: (s) => nodeName(s.node), width: 6.4, class: "medium"},
@@ -115,6 +115,8 @@ function detailSections(s) {
     {title: "Session", rows: [
       ["ID", s.id], ["Role", s.authrole], ["Realm", s.realm], ["Node", s.node], ["Address", s.peer],
       ["Transport", `${s.transport} ${s.serializer}`], ["Connected since", time(s.since)],
+      ...s.agent ? [["Program", s.agent]] : [],
+      ...s.old_secret ? [["Secret", "an old one"]] : [],
       ...s.token ? [["Token issuer", s.token.issuer || "none"], ["Token expires", time(s.token.expires)]] : [],
     ]},
     {title: "Last denials", rows: s.denials.map((d) => [`${d.action} ${d.uri}`, `${plural(d.count, "time")}, last at ${time(d.at)}: ${d.rule}`, d.action === "publish" ? "" : explain(d.action === "subscribe" ? "topics" : "procedures", d)])},

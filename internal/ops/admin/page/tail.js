@@ -1,7 +1,7 @@
 // The view of kleeblatt tail. It stays connected in a hidden tab, because a developer tries the application in another one.
 import {hasToken, subscribe} from "./api.js";
 import {byId, element, setNote, setText} from "./dom.js";
-import {nodeName, plural} from "./format.js";
+import {nodeName, plural, userAndProgram} from "./format.js";
 import {link, params, replace, view} from "./route.js";
 
 /** @typedef {import("./types.js").TailLine} Line */
@@ -86,14 +86,14 @@ function toneOf({kind, error, receivers}) {
 
 /** @param {Line} line */
 function rowOf(line) {
-  const {realm = "", authid = "", uri = ""} = line;
+  const {realm = "", uri = ""} = line;
   const name = element("a", "", uri), outcome = element("td", "", line.text);
   if (uri) name.href = link("explain", {realm, uri});
   if (line.payload) outcome.append(element("code", "", line.payload));
   if (line.result) outcome.append(element("code", "", "→ " + line.result));
   return element("tr", "",
     element("td", "", clock.format(new Date(line.time))), element("td", "medium", nodeName(line.node)), element("td", toneOf(line), line.kind),
-    element("td", "medium", realm), element("td", "", authid), element("td", "", name), outcome);
+    element("td", "medium", realm), element("td", "", userAndProgram(line)), element("td", "", name), outcome);
 }
 
 for (const input of filters) input.addEventListener("input", () => replace({[input.name]: input.value.trim()}));

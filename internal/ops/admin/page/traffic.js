@@ -1,5 +1,5 @@
 // The views of procedures, topics and realms.
-import {bytes, count, duration, failureShare, nodeName, percent, plural, sessionName, time} from "./format.js";
+import {bytes, count, duration, failureShare, nodeName, percent, plural, sessionName, time, userAndProgram} from "./format.js";
 import {quietNote, quietRows} from "./quiet.js";
 import {link, params, parseURIKey, uriKey} from "./route.js";
 import {selection} from "./selection.js";
@@ -120,7 +120,7 @@ export function renderTopics(traffic) {
   const own = selection().traffic;
   return uriDetail(own?.topics, own?.more_topics, ["hot_topic"], (t, title) => [
     {title: "Last publisher", rows: (t.last_publisher ? [t.last_publisher] : []).map((p) =>
-      [p.authid || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},
+      [userAndProgram(p) || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},
     // A pattern lists its receivers instead of counting them.
     {title, rows: topics.figures(t).filter(([name]) => name !== "Subscribers" || parseURIKey(params().select).match === "exact")},
   ]);

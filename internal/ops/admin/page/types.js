@@ -9,7 +9,7 @@
  *   nodes: Member[], plugins: Plugin[], obstacles?: {text: string, remedy: string}[]}} Status
  * @typedef {{at: number, events: number, calls: number, failed: number, p99_ms: number, dropped: number, sessions: number, memory: number}} Point
  * @typedef {{at: number, kind: string, text: string}} TimelineEvent
- * @typedef {{time: string, node: string, kind: string, text: string, realm?: string, authid?: string, uri?: string, error?: string,
+ * @typedef {{time: string, node: string, kind: string, text: string, realm?: string, authid?: string, agent?: string, uri?: string, error?: string,
  *   receivers?: {sent: number, withheld: number, exact: boolean}, payload?: string, result?: string}} TailLine
  * @typedef {{points: Point[], events: TimelineEvent[]}} Timeline
  *
@@ -17,7 +17,7 @@
  *   denials_per_s: number, dropped_per_s: number}} Rates
  * @typedef {Rates & {name: string, missing: string}} NodeTraffic
  * @typedef {{at: string, window_seconds: number, shortest_window_seconds: number, nodes: NodeTraffic[], total: Rates}} Summary
- * @typedef {{id: string, node: string, authid: string}} SessionRef
+ * @typedef {{id: string, node: string, authid: string, agent?: string}} SessionRef
  * @typedef {{at: string, uri: string, text: string, caller: SessionRef, callee?: SessionRef}} LatestError
  * @typedef {{kind: string, text: string, realm: string, uri: string, session: string, ordinary?: boolean, latest_error?: LatestError}} Finding
  * @typedef {{realm: string, uri: string, calls_per_s: number, errors_per_s: number, timeouts_per_s: number,
@@ -27,18 +27,18 @@
  *   subscribers: number, estimated: boolean, last_publisher?: SessionRef}} Topic
  * @typedef {{members: number, histories: {topic: string, match: string, events: number, bytes: number, incomplete?: boolean}[],
  *   retained?: {timestamp: string, expires?: string, size: number, filtered?: boolean, args?: unknown, kwargs?: unknown}}} TopicDetail
- * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, queue_bytes: number,
+ * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, agent?: string, queue_bytes: number,
  *   messages_in_per_s?: number, messages_out_per_s?: number, bytes_in_per_s?: number, bytes_out_per_s?: number,
  *   slow?: boolean, closed?: boolean, dropped?: number, denials?: number, estimated?: boolean}} Session
  * @typedef {{name: string, sessions: number, publications_per_s: number, deliveries_per_s: number, calls_per_s: number, errors_per_s: number}} Realm
  * @typedef {Summary & {findings: Finding[], procedures: Procedure[], topics: Topic[], sessions: Session[], realms: Realm[],
  *   more_procedures: boolean, more_topics: boolean}} Traffic
  *
- * @typedef {{sessions: {session: number, authid: string, authrole: string, realm: string, node: string, queue: number}[],
+ * @typedef {{sessions: {session: number, authid: string, authrole: string, agent?: string, realm: string, node: string, queue: number}[],
  *   more: boolean, missing?: string}} SessionList
  * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, peer: string, transport: string, serializer: string,
  *   since: string, subscriptions: {uri: string, match: string}[], registrations: {uri: string, match: string, invoke: string}[],
- *   subscriptions_total: number, registrations_total: number, token?: {issuer: string, expires: string},
+ *   subscriptions_total: number, registrations_total: number, agent?: string, old_secret?: boolean, token?: {issuer: string, expires: string},
  *   denials: {at: string, action: string, uri: string, match: string, rule: string, count: number}[]}} SessionDetail
  *
  * @typedef {{session: number, authid?: string, authrole?: string, node?: string, state?: string, why?: string}} Receiver

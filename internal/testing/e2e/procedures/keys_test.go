@@ -37,23 +37,11 @@ func (s *site) expectRefusedKey(key string) {
 // The second rotation starts from the files that the first one leaves.
 func TestRotateTheClusterKey(t *testing.T) {
 	s := startSite(t)
-	settings := e2e.GuideBlocks(t, "operate/clustering.md", "Rotate the key", "yaml")[0]
-	bothKeys := regexp.MustCompile(`cluster_key_file: .*`).FindString(settings)
-	const nextFirst = "cluster_key_file: [secrets/next.key, secrets/cluster.key]"
-	const oneKey = "cluster_key_file: secrets/cluster.key"
-
 	for range 2 {
 		old := s.secret("cluster.key")
-		s.Write("secrets/next.key", rand.Text())
-		s.Edit("kleeblatt.yaml", oneKey, bothKeys)
-		s.reloadEachNode()
-
-		s.Edit("kleeblatt.yaml", bothKeys, nextFirst)
-		s.reloadEachNode()
-
-		s.Shell(s.Nodes[0], "mv secrets/next.key secrets/cluster.key")
-		s.Edit("kleeblatt.yaml", nextFirst, oneKey)
-		s.reloadEachNode()
+		for _, step := range rotationSteps(t, "Cluster key") {
+			s.follow(step)
+		}
 		s.expectRefusedKey(old)
 	}
 	s.finish()
@@ -100,7 +88,7 @@ func TestRecoverFromALostKeyWhileAllNodesAreStopped(t *testing.T) {
 func TestReplaceTheIdentity(t *testing.T) {
 	s := startSite(t)
 
-	s.Write("secrets/identity.key", rand.Text())
+	s.follow(rotationSteps(t, "Identity")[0])
 	restartWithoutStore := func(nd *e2e.Node) {
 		s.Shell(nd, "kleeblatt wait")
 		nd.Stop()

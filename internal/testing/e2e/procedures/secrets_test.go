@@ -4,118 +4,153 @@ package procedures
 
 import (
 	"crypto/hmac"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/wamp"
 )
 
-func TestRotateTheBackendPassword(t *testing.T) {
-	s := startSite(t)
-	old := s.password()
-	intruder := s.backend(s.Nodes[1])
+const rotationGuide = "security/rotating-secrets.md"
 
-	s.Write("secrets/backend.password", rand.Text())
-	s.reloadEachNode()
-	e2e.Call(t, s.backend(s.Nodes[0]), wamp.ProcedureRevokeUser, "backend") // it ends the caller's session too
+// rotationSteps returns the numbered steps below a heading of the guide.
+func rotationSteps(t *testing.T, heading string) []string {
+	_, section, _ := strings.Cut(e2e.ReadFile(t, e2e.Path("docs/"+rotationGuide)), "## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	return regexp.MustCompile(`(?m)^\d\. `).Split(section, -1)[1:]
+}
 
-	e2e.Eventually(t, "the session with the old password has ended", func() bool {
-		return intruder.Context().Err() != nil
-	})
-	s.finish()
-	for _, nd := range s.Nodes {
-		if err := s.logIn(nd, old); !client.HasURI(err, wamp.ErrAuthenticationDenied) {
-			t.Errorf("a login at %s with the old password returns %v", nd.Name, err)
+// follow runs the commands of a step, replaces the settings that it shows, and applies them.
+func (s *site) follow(step string) {
+	s.T.Helper()
+	for _, block := range regexp.MustCompile("(?s)```(sh|yml)\n(.*?)```").FindAllStringSubmatch(step, -1) {
+		if block[1] == "sh" {
+			s.Shell(s.Nodes[0], block[2])
+			continue
 		}
-		if err := s.logIn(nd, s.password()); err != nil {
-			t.Errorf("a login at %s with the new password fails: %v", nd.Name, err)
+
+		setting := strings.TrimSpace(block[2])
+		key, _, _ := strings.Cut(setting, ":")
+		current := regexp.MustCompile(` *\b` + key + `: (\[.*?\]|\{.*?\}|\S+)`).FindString(s.Read("kleeblatt.yaml"))
+		s.Edit("kleeblatt.yaml", strings.TrimSpace(current), setting)
+	}
+
+	if strings.Contains(step, "apply") {
+		s.Shell(s.Nodes[0], e2e.GuideBlocks(s.T, rotationGuide, "", "sh")[0])
+	}
+}
+
+// expectLogin checks on every node whether a login succeeds.
+func (s *site) expectLogin(what string, credentials *auth.Credentials, want bool) {
+	s.T.Helper()
+	for _, nd := range s.Nodes {
+		if err := s.logIn(nd, credentials); (err == nil) != want {
+			s.T.Errorf("the login with %s at %s returns %v, want success: %t", what, nd.Name, err, want)
 		}
 	}
 }
 
-func TestRotateTheTokenSecret(t *testing.T) {
-	s := startSite(t)
-	old := s.token("ann")
-	ann := e2e.Connect(t, client.Config{Credentials: old, NoReconnect: true}, s.Nodes[1].WS())
-
-	s.Write("secrets/token.secret", rand.Text()+rand.Text())
-	s.reloadEachNode()
-
-	e2e.Eventually(t, "the session with the old token has ended", func() bool { return ann.Context().Err() != nil })
-	s.finish()
-	if err := s.logIn(s.Nodes[0], old); !client.HasURI(err, wamp.ErrAuthenticationDenied) {
-		t.Errorf("a login with a token of the old secret returns %v", err)
+// useNext makes the site log in with the new secrets of the guide's first step.
+func (s *site) useNext() (restore func()) {
+	usual := s.secret
+	s.secret = func(name string) string {
+		base, _, _ := strings.Cut(name, ".")
+		return usual(base + ".next")
 	}
+	return func() { s.secret = usual }
+}
+
+func TestRotateThePasswordAndTheTokenSecret(t *testing.T) {
+	s := startSite(t)
+	for heading, credentials := range map[string]func() *auth.Credentials{
+		"Passwords":    s.password,
+		"Token secret": func() *auth.Credentials { return s.token("ann") },
+	} {
+		steps := rotationSteps(t, heading)
+		old := credentials()
+
+		s.follow(steps[0])
+		restore := s.useNext()
+		next := credentials()
+		restore()
+		s.restartOneAtATime(s.Nodes[1])
+		s.expectLogin("the old secret of "+heading, old, true)
+		s.expectLogin("the new secret of "+heading, next, true)
+
+		s.follow(steps[1])
+		s.follow(steps[2])
+		s.expectLogin("the removed secret of "+heading, old, false)
+		s.expectLogin("the new secret of "+heading, next, true)
+	}
+	s.finish()
 }
 
 func TestRotateTheAdminToken(t *testing.T) {
 	s := startSite(t)
-	s.Write("old.token", s.secret("admin.token"))
-	expectOnlyTheNewToken := func() {
-		for _, nd := range s.Nodes {
-			s.Shell(nd, fmt.Sprintf("kleeblatt sessions --admin %s --token-file secrets/admin.token\n"+
-				"if kleeblatt sessions --admin %[1]s --token-file old.token; then exit 1; fi", nd.Admin))
-		}
+	steps := rotationSteps(t, "Admin token")
+	isAccepted := func(token string) bool {
+		const script = "printf %%s %s >try.token; kleeblatt sessions --admin %s --token-file try.token || true"
+		return strings.Contains(s.Shell(s.Nodes[0], fmt.Sprintf(script, token, s.Nodes[1].Admin)), "SESSION")
+	}
+	old := s.secret("admin.token")
+
+	s.follow(steps[0])
+	next := s.secret("admin.next")
+	if !isAccepted(old) || !isAccepted(next) {
+		t.Error("during the rotation, a node refuses one of the two tokens")
 	}
 
-	s.Write("secrets/admin.token", rand.Text())
-	expectOnlyTheNewToken()
-
-	s.finish()
-	expectOnlyTheNewToken()
-}
-
-// authorizer is a backend that allows every request that is signed with its secret.
-type authorizer struct{ secret atomic.Value }
-
-func (a *authorizer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	key, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(a.secret.Load().(string), "whsec_"))
-	mac := hmac.New(sha256.New, key)
-	fmt.Fprintf(mac, "%s.%s.", r.Header.Get("Webhook-Id"), r.Header.Get("Webhook-Timestamp"))
-	io.Copy(mac, r.Body)
-
-	if !strings.Contains(r.Header.Get("Webhook-Signature"), base64.StdEncoding.EncodeToString(mac.Sum(nil))) {
-		w.WriteHeader(http.StatusUnauthorized)
-		return
+	s.follow(steps[2])
+	if isAccepted(old) || !isAccepted(next) {
+		t.Error("after the rotation, a node accepts the old token or refuses the new one")
 	}
-	w.Header().Set("Content-Type", "application/json")
-	io.WriteString(w, `{"args": [true]}`)
 }
 
 func TestRotateTheHTTPSecret(t *testing.T) {
-	backend := new(authorizer)
-	server := httptest.NewServer(backend)
-	defer server.Close()
-	s := startSite(t, "--backend", server.URL)
-	expectDecisions := func() {
-		for _, nd := range s.Nodes {
-			e2e.Subscribe(t, e2e.Connect(t, client.Config{Credentials: s.token("ann")}, nd.WS()),
-				"app.room."+rand.Text())
-		}
+	// The backend allows a subscription if the request is signed with its secret.
+	var secret atomic.Value
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		key, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret.Load().(string), "whsec_"))
+		body, _ := io.ReadAll(r.Body)
+		mac := hmac.New(sha256.New, key)
+		fmt.Fprintf(mac, "%s.%s.%s", r.Header.Get("webhook-id"), r.Header.Get("webhook-timestamp"), body)
+
+		signature := base64.StdEncoding.EncodeToString(mac.Sum(nil))
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"args": [%t]}`, strings.Contains(r.Header.Get("webhook-signature"), signature))
+	}))
+	defer backend.Close()
+
+	s := startSite(t, "--backend", backend.URL)
+	steps := rotationSteps(t, "HTTP secret")
+	ann := e2e.Connect(t, client.Config{Credentials: s.token("ann")}, s.Nodes[1].WS())
+	rooms := 0
+	isVerifiedBy := func(value string) bool {
+		secret.Store(value)
+		rooms++
+		_, err := ann.Subscribe(t.Context(), fmt.Sprint("app.room.", rooms), wamp.Exact, func(client.Event) {})
+		return err == nil
 	}
-	backend.secret.Store(s.secret("http.secret"))
-	next := "whsec_" + base64.StdEncoding.EncodeToString([]byte(rand.Text()))
+	old := s.secret("http.secret")
 
-	// An editor adds the line break that the file may lack.
-	s.Write("secrets/http.secret", strings.TrimSpace(s.secret("http.secret"))+"\n"+next+"\n")
-	s.reloadEachNode()
-	expectDecisions()
+	s.follow(steps[0])
+	next := s.secret("http.next")
+	if !isVerifiedBy(old) || !isVerifiedBy(next) {
+		t.Error("during the rotation, a request lacks the signature of one of the two secrets")
+	}
 
-	backend.secret.Store(next)
-	expectDecisions()
-
-	s.Write("secrets/http.secret", next+"\n")
-	s.reloadEachNode()
-	s.finish()
-	expectDecisions()
+	s.follow(steps[2])
+	if isVerifiedBy(old) || !isVerifiedBy(next) {
+		t.Error("after the rotation, a request has the old signature or lacks the new one")
+	}
 }
