@@ -107,9 +107,9 @@ func (c *CRA) derivation() keyDerivation {
 	}
 }
 
-func (c *Scram) derivation() keyDerivation {
-	d := keyDerivation{kdf: cmp.Or(c.KDF, auth.KDFPBKDF2), salt: string(c.Salt)}
-	d.iterations, d.memory, _ = auth.ResolveScramCost(d.kdf, c.Iterations, c.Memory)
+func (s *Scram) derivation() keyDerivation {
+	d := keyDerivation{kdf: cmp.Or(s.KDF, auth.KDFPBKDF2), salt: string(s.Salt)}
+	d.iterations, d.memory, _ = auth.ResolveScramCost(d.kdf, s.Iterations, s.Memory)
 	return d
 }
 
