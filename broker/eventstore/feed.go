@@ -153,6 +153,10 @@ func (s *Store) updateSourceNode(o *sourceNode, n Node) {
 		case lostFrames || ended:
 			s.interruptLiveDelivery(f)
 		}
+
+		if ended {
+			s.queueUpdateForFeedCursors(f, func(c *sourceCursor) { c.reader.reportFinalGap(c) })
+		}
 	}
 
 	if previous.Up && (!n.Up || ended) && !n.Left {
@@ -199,6 +203,9 @@ func (s *Store) removeSourceNode(o *sourceNode) {
 	for _, f := range o.feedsByWorker {
 		s.queueUpdateForFeedCursors(f, func(c *sourceCursor) {
 			c.reader.reportOutage(c, GapUnreachable)
+			if !o.Ended { // otherwise its end has caused the final notice
+				c.reader.reportFinalGap(c)
+			}
 			c.reader.dropCursor(c)
 		})
 	}

@@ -32,6 +32,9 @@ type Gap struct {
 	Reason        GapReason
 	Node          string // the source's node; "" if it is unknown, or the gap is not specific to one node
 	Subscriptions []uint64
+	// IsFinal marks a GapUnreachable whose events can no longer arrive. Only a reader with
+	// Resume.WantsFinalGaps gets it.
+	IsFinal bool
 }
 
 // addGap queues a gap notice, which is sent with the next position.
@@ -122,6 +125,9 @@ func (r *SessionReader) reportOutage(c *sourceCursor, reason GapReason) {
 	c.outageReported = true
 	r.queueResumeCheck()
 
+	if reason == GapUnreachable && c.sourceFeed != nil && c.sourceFeed.node.Ended {
+		r.reportFinalGap(c)
+	}
 	if reason == GapStartUnconfirmed {
 		r.addStartGap(c, 0)
 		r.schedulePosition(0)
@@ -139,6 +145,23 @@ func (r *SessionReader) reportOutage(c *sourceCursor, reason GapReason) {
 
 	r.outageReports = append(r.outageReports, outageReport{c.Node, reason, r.store.now, 0, r.subscriptionsVersion})
 	r.addGapToAll(reason, c.nodeName())
+	r.schedulePosition(0)
+}
+
+// reportFinalGap is called when a cursor's source has ended or is forgotten. After the notice of
+// an outage, a reader continues only if the source returns, so its missing events are now lost.
+// Without that notice, the replicas may still have them, and reportOutage decides later.
+func (r *SessionReader) reportFinalGap(c *sourceCursor) {
+	if !r.wantsFinalGaps || !c.outageReported || c.sourceFullyRead {
+		return
+	}
+
+	r.addGapToAll(GapUnreachable, c.nodeName())
+	for i := range r.pendingGapNotices {
+		if g := &r.pendingGapNotices[i]; g.Reason == GapUnreachable && g.Node == c.nodeName() {
+			g.IsFinal = true
+		}
+	}
 	r.schedulePosition(0)
 }
 

@@ -21,12 +21,15 @@ import (
 type resumeWorld struct {
 	*simtest.World
 	sessions   map[*simtest.Loop]map[transport.ConnID]*session
-	maxMessage int // that new sessions accept
+	maxMessage int          // that new sessions accept
+	features   wamp.Feature // that new sessions announce as subscribers, besides the usual ones
 }
 
 func newResumeWorld(t testing.TB, workers int, names ...string) *resumeWorld {
 	w := &resumeWorld{
-		simtest.NewWorld(t, workers, names...), map[*simtest.Loop]map[transport.ConnID]*session{}, 1 << 24,
+		World:      simtest.NewWorld(t, workers, names...),
+		sessions:   map[*simtest.Loop]map[transport.ConnID]*session{},
+		maxMessage: 1 << 24,
 	}
 	w.Advance(time.Second)
 	return w
@@ -114,7 +117,7 @@ func (w *resumeWorld) hello(name string, worker int, details codec.HelloDetails)
 	}
 	w.sessions[l][s.Conn] = s
 	details.Roles = simtest.Roles
-	details.Roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
+	details.Roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation | w.features
 	s.Send(codec.AppendHello(nil, simtest.Serializer, "realm1", &details))
 	return s
 }
