@@ -5,6 +5,9 @@ package main
 import (
 	"context"
 	"log/slog"
+	"os"
+	"runtime/debug"
+	"sync"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client/sidecar"
@@ -24,21 +27,25 @@ keeps its registrations, or its session ends with a reason.
 
 The sidecar repeats the program's anonymous or ticket login at each node. For another method, give the sidecar
 the credentials with --authid, --authmethod and --secret-file. It then admits programs only on a Unix socket,
-which is private to its user, or with the ticket in --local-ticket-file.
+which is private to its user, or with the ticket in --local-ticket-file. It reads both files again for each
+login.
 `,
 }
 
 func init() { sidecarCommand.run = runSidecar }
 
 func runSidecar(ctx context.Context, args []string, io stdio) error {
-	cfg, err := sidecarConfig(args, io)
+	log, endLog := newLogger(config.Config{LogFormat: config.LogFormatAuto, LogLevel: slog.LevelInfo}, io.stderr)
+	defer endLog()
+
+	cfg, err := sidecarConfig(args, io, log)
 	if err != nil {
 		return err
 	}
 
-	log, endLog := newLogger(config.Config{LogFormat: config.LogFormatAuto, LogLevel: slog.LevelInfo}, io.stderr)
-	defer endLog()
-	cfg.Log = log
+	setDefaultMemoryLimit(os.DirFS("/"), log)
+	cfg.MemoryLimit = debug.SetMemoryLimit(-1)
+	leaveMemoryHeadroom()
 
 	s, err := sidecar.Start(cfg)
 	if err != nil {
@@ -51,12 +58,15 @@ func runSidecar(ctx context.Context, args []string, io stdio) error {
 	return s.Close()
 }
 
-func sidecarConfig(args []string, io stdio) (cfg sidecar.Config, err error) {
+func sidecarConfig(args []string, io stdio, log *slog.Logger) (cfg sidecar.Config, err error) {
+	cfg.Log = log
 	fs := sidecarCommand.newFlagSet(io)
 	fs.StringVar(&cfg.Listen, "listen", defaultSidecarURL,
 		"`URL` for the programs: ws or rs (RawSocket) with a loopback address, or unix")
 	ticketFile := fs.String("local-ticket-file", "",
 		"`FILE` with the ticket that programs need to use the sidecar's credentials")
+	fs.StringVar(&cfg.Agent, "agent", "",
+		"`NAME` under which the nodes show the programs' sessions\n(default: the agent that each program sends)")
 	var dial dialFlags
 	dial.addLoginFlags(fs)
 	dial.addSilenceFlag(fs)
@@ -79,19 +89,52 @@ func sidecarConfig(args []string, io stdio) (cfg sidecar.Config, err error) {
 		return cfg, usageErrorf("--secret-file requires --authid")
 	}
 
+	if first := cfg.Client.Credentials; dial.secretFile != "" {
+		file := &secretFile{path: dial.secretFile, log: log, latest: first.Secret}
+		cfg.Client.GetCredentials = func(context.Context) (*auth.Credentials, error) {
+			return &auth.Credentials{Method: first.Method, AuthID: first.AuthID, Secret: file.read()}, nil
+		}
+	}
+
 	if *ticketFile != "" {
 		ticket, err := config.ReadSecret(*ticketFile)
 		if err != nil {
 			return cfg, err
 		}
-		if ticket == "" {
-			return cfg, usageErrorf("--local-ticket-file %s is empty", *ticketFile)
-		}
-		cfg.LocalTicket = auth.Secret(ticket)
+		cfg.LocalTicket = (&secretFile{path: *ticketFile, log: log, latest: auth.Secret(ticket)}).read
 	}
 
 	if err := cfg.Check(); err != nil {
 		return cfg, usageErrorf("%v", err)
 	}
 	return cfg, nil
+}
+
+// secretFile is a file whose secret another process may replace at any time.
+type secretFile struct {
+	path string
+	log  *slog.Logger
+
+	mu        sync.Mutex
+	latest    auth.Secret
+	isFailing bool
+}
+
+// read returns the file's secret, or the previous one while the file is missing or empty.
+func (f *secretFile) read() auth.Secret {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if info, err := os.Stat(f.path); err == nil && !info.Mode().IsRegular() { // a pipe can be read only once
+		return f.latest
+	}
+
+	secret, err := config.ReadSecret(f.path)
+	if err == nil {
+		f.latest = auth.Secret(secret)
+	} else if !f.isFailing {
+		f.log.Warn("cannot read a secret again, so the previous one stays in use", "error", err)
+	}
+	f.isFailing = err != nil
+	return f.latest
 }

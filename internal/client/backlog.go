@@ -41,11 +41,19 @@ var ErrBlockedBothWays = errors.New(
 	"the node accepts no messages, and the client's queue is full because of a slow handler: events may be lost",
 )
 
+// QueueShare is a client's part of a memory budget for the queues of several clients. While it is
+// exceeded, the backlog counts as full. Its methods must not block.
+type QueueShare interface {
+	Add(bytes int) // bytes is negative when a message leaves the queue
+	IsExceeded() bool
+}
+
 // backlog counts the messages in all queues of a client, and the goroutines that wait for
 // responses.
 type backlog struct {
 	maxBytes     int64
 	stuckTimeout time.Duration
+	share        QueueShare // nil unless the client shares a budget with others
 
 	bytes, messages atomic.Int64
 	responseWaiters atomic.Int32
@@ -85,21 +93,30 @@ func (b *backlog) updateStalled() {
 	}
 }
 
-func (b *backlog) isFull() bool { return b.bytes.Load() >= b.maxBytes }
+func (b *backlog) isFull() bool { return b.bytes.Load() >= b.maxBytes || b.exceedsShare() }
+
+func (b *backlog) exceedsShare() bool { return b.share != nil && b.share.IsExceeded() }
 
 func (b *backlog) isSmall() bool {
-	return b.messages.Load() < smallBacklogMessages && b.bytes.Load() < min(smallBacklogBytes, b.maxBytes)
+	return b.messages.Load() < smallBacklogMessages && b.bytes.Load() < min(smallBacklogBytes, b.maxBytes) &&
+		!b.exceedsShare()
 }
 
 func (b *backlog) add(bytes int) {
 	b.bytes.Add(int64(bytes))
 	b.messages.Add(1)
+	if b.share != nil {
+		b.share.Add(bytes)
+	}
 }
 
 // remove records that the application has taken a message.
 func (b *backlog) remove(bytes int) {
 	b.bytes.Add(-int64(bytes))
 	b.messages.Add(-1)
+	if b.share != nil {
+		b.share.Add(-bytes)
+	}
 	if b.waitingReaders.Load() == 0 {
 		return
 	}

@@ -33,6 +33,8 @@ type RelayLogin struct {
 	// each session, and must not retain it. Both can be called concurrently.
 	Ticket    func() (string, bool)
 	OnWelcome func(*codec.Message)
+	// Share, if set, limits the messages that wait for the program, besides Config.MaxQueuedBytes.
+	Share QueueShare
 }
 
 // hello returns the program's details, with the roles and features that the client itself needs.
@@ -47,7 +49,7 @@ func (l *RelayLogin) hello(own codec.HelloDetails, credentials *auth.Credentials
 	roles.Publisher = true
 	roles.Subscriber = true
 	roles.Caller = true
-	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation | wamp.FeaturePositionParts
+	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation | wamp.FeaturePositionParts | wamp.FeatureFinalGaps
 	roles.CalleeFeatures |= wamp.FeatureRegistrationRevocation
 	roles.Forget(wamp.FeatureProgressiveCallInvocations)
 
@@ -73,6 +75,9 @@ func endsRelay(err error) bool {
 	return isPermanent(err)
 }
 
+// HasLeftMinority reports whether the notice Lost is about a move out of a minority.
+func (n Notice) HasLeftMinority() bool { return errors.Is(n.Err, errMinority) }
+
 // DialRelay is like Dial. The client moves off draining nodes, and delivers its notices in order.
 func DialRelay(ctx context.Context, cfg Config, login *RelayLogin) (*Relay, error) {
 	cfg.relay = login
@@ -94,10 +99,10 @@ func (r *Relay) Context() context.Context { return r.client.dispatchCtx }
 func (r *Relay) SessionID() uint64 { return r.client.SessionID() }
 
 // AwaitSessionID is like SessionID, but waits for a session. It returns an id that no session has
-// if the relay ends first. Only the forwarding goroutine may call it.
-func (r *Relay) AwaitSessionID() uint64 {
+// if ctx or the relay ends first. Only the forwarding goroutine may call it.
+func (r *Relay) AwaitSessionID(ctx context.Context) uint64 {
 	r.Flush()
-	s, err := r.client.awaitSession(r.client.ctx)
+	s, err := r.client.awaitSession(ctx)
 	if err != nil {
 		return wamp.MaxID
 	}
@@ -107,6 +112,9 @@ func (r *Relay) AwaitSessionID() uint64 {
 // Queue runs f on the goroutine that runs the event handlers, behind all earlier events. The bytes
 // count towards Config.MaxQueuedBytes until then. Queue does not block.
 func (r *Relay) Queue(f func(), bytes int) { r.client.callbacks.put(f, eventOverheadBytes+bytes) }
+
+// ResumeReading makes the client check RelayLogin.Share again. Any goroutine may call it.
+func (r *Relay) ResumeReading() { r.client.backlog.wakeReaders() }
 
 // Stop ends the relay at once, and with it all waits.
 func (r *Relay) Stop(cause error) { r.client.cancel(cause) }
@@ -135,9 +143,9 @@ func (r *Relay) deferWrites(s *session) {
 }
 
 // lockWriter waits until the writer of s has capacity, and locks it until unlockWriter.
-func (r *Relay) lockWriter(s *session) error {
+func (r *Relay) lockWriter(ctx context.Context, s *session) error {
 	r.deferWrites(s)
-	return s.lockWriterWithCapacity(r.client.ctx)
+	return s.lockWriterWithCapacity(ctx)
 }
 
 // unlockWriter leaves the write of a small batch to Flush, so that further messages can join it.
@@ -228,95 +236,12 @@ func relayedPublishOptions(m *codec.Message) *codec.PublishOptions {
 	}
 }
 
-// RelayedCall is a call that a Relay has forwarded.
-type RelayedCall struct {
-	session   *session
-	requestID uint64
-}
-
-// Call forwards a CALL, after waiting for a session and until the earlier publications have been
-// sent. The call is never repeated. Unless Call fails, onResponse gets each RESULT and ERROR, or
-// nil and an error if there is none. It must neither block nor retain the message.
-func (r *Relay) Call(m *codec.Message, onResponse func(*codec.Message, error)) (RelayedCall, error) {
-	c := r.client
-	call := request{
-		onResponse: func(response *codec.Message, err error) (final bool) {
-			final = err != nil || !response.Options.Progress
-			onResponse(response, err)
-			return final
-		},
-		buildMessage: func(dst []byte, request uint64) []byte {
-			renumbered := *m
-			renumbered.Request = request
-			return codec.AppendMessage(dst, c.cfg.Serializer, &renumbered)
-		},
-	}
-
-	for {
-		s, err := r.awaitSessionForCall(wamp.UnsafeString(m.URI))
-		var id uint64
-		if err == nil {
-			id, err = r.sendCall(s, m, call)
-		}
-		if err != ErrNotSent { // otherwise the session has just ended, so use the next one
-			return RelayedCall{s, id}, err
-		}
-	}
-}
-
-func (r *Relay) awaitSessionForCall(procedure string) (*session, error) {
-	c := r.client
-	s := c.currentSession()
-	mayWait := s == nil || c.publications.latestUnawaited.Load() != nil || s.restoreState.hasLost(procedure)
-	if !mayWait {
-		return s, nil
-	}
-
-	r.Flush()
-	if err := c.awaitEarlierPublications(c.ctx); err != nil {
-		return nil, err
-	}
-	s, err := c.awaitSession(c.ctx)
-	if err != nil {
-		return nil, err
-	}
-	return s, s.awaitOwnProcedure(c.ctx, procedure)
-}
-
-// hasLost reports whether a call of the procedure can have to wait in awaitOwnProcedure. p may be
-// nil.
-func (p *restoreProgress) hasLost(procedure string) bool {
-	return p != nil && p.lostProcedures.BestMatch(wamp.UnsafeBytes(procedure)) != nil
-}
-
-func (r *Relay) sendCall(s *session, m *codec.Message, call request) (requestID uint64, err error) {
-	if procedure := wamp.UnsafeString(m.URI); procedure == addTestamentProcedure ||
-		procedure == flushTestamentsProcedure {
-		r.Flush()
-		payload := clonePayload(s.serializer, m.Payload).Payload
-		return s.sendTestamentRequest(r.client.ctx, string(m.URI), payload, call)
-	}
-
-	if err := r.lockWriter(s); err != nil {
-		return 0, err
-	}
-	defer r.unlockWriter(s)
-	return s.addRequest(call.onResponse, call.buildMessage)
-}
-
-// Cancel forwards the CANCEL of a call.
-func (r *Relay) Cancel(call RelayedCall, m *codec.Message) {
-	if call.requestID != 0 { // see sendTestamentRequest
-		r.forward(call.session, call.requestID, m)
-	}
-}
-
 // forward sends m in the session s with another request id, unless s has ended.
 func (r *Relay) forward(s *session, requestID uint64, m *codec.Message) error {
 	if s.hasEnded() {
 		return ErrLost
 	}
-	if err := r.lockWriter(s); err != nil {
+	if err := r.lockWriter(r.client.ctx, s); err != nil {
 		return err
 	}
 	defer r.unlockWriter(s)
@@ -471,6 +396,9 @@ func (r *Relay) Unregister(reg *Registration) {
 	r.Flush()
 	reg.Unregister(r.client.ctx)
 }
+
+// Forget ends a registration without a message, because another one has the same id.
+func (r *Relay) Forget(reg *Registration) { r.client.dropRegistration(reg) }
 
 func (s *session) relayInvocation(reg *Registration, m *codec.Message) {
 	inv := &Invocation{session: s, requestID: m.Request}

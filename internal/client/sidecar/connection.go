@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport"
 )
 
@@ -15,11 +16,13 @@ const (
 	// reading.
 	maxInputBytes = 4 << 20
 	// maxOutputBytes is the size of the messages for the loop at which their sender waits.
-	maxOutputBytes = 256 << 10
+	maxOutputBytes = 64 << 10
 	// outboxBytes limits the output that the loop holds for a socket.
-	outboxBytes = 1 << 20
+	outboxBytes = 256 << 10
 	// closeTimeout is how long a program has to read its last message, and to close its connection.
 	closeTimeout = 2 * time.Second
+	// budgetPollInterval is how often the loop checks whether the budget lets it read again.
+	budgetPollInterval = 10 * time.Millisecond
 )
 
 // messages is a sequence of messages, each preceded by its length.
@@ -42,6 +45,13 @@ func (m messages) emptied() messages {
 	return m[:0]
 }
 
+// observer learns of a connection's input on the event loop, ahead of the program's goroutine. Its
+// methods must not block.
+type observer interface {
+	onArrival(m *codec.Message) (bytes int)
+	onDeparture()
+}
+
 // connection passes messages between the event loop and the goroutines of one program.
 type connection struct {
 	handler         *loopHandler
@@ -51,21 +61,29 @@ type connection struct {
 	inputReady      chan struct{} // signaled when input has arrived
 	closed          chan struct{} // closed after the last input
 	hasStalled      atomic.Bool   // the loop has closed the connection because the program does not read
+	// inputShare counts the program's messages, and its publications until they are acknowledged.
+	// outputShare counts the messages for the program until the outbox has them.
+	inputShare, outputShare *share
 
 	mu          sync.Mutex
 	outputTaken sync.Cond
 	input       messages
+	inputBytes  int // the memory of input, and of the observer's records for it
+	takenBytes  int // the same for the input that was taken last
 	isPaused    bool
 	output      messages
 	isClosing   bool // no further output is accepted
 	// awaitsClose is set if the last output ends the session, so that the program closes first.
-	awaitsClose bool
-	closeReason string
-	isScheduled bool // the connection is in loopHandler.scheduled
+	awaitsClose    bool
+	hasLastMessage bool // the output ends with the reason, so the close frame needs none
+	closeReason    string
+	isScheduled    bool // the connection is in loopHandler.scheduled
 
 	// Only the loop uses the following fields.
-	batch  messages // the output that the loop has taken last
-	unsent messages // the end of batch that the outbox has not accepted yet
+	observer       observer
+	hasSentMessage bool
+	batch          messages // the output that the loop has taken last
+	unsent         messages // the end of batch that the outbox has not accepted yet
 	// isParting is set once the time has begun within which the program must close.
 	isParting bool
 }
@@ -78,6 +96,10 @@ func (c *connection) takeInput(spare messages) messages {
 
 	input := c.input
 	c.input = spare.emptied()
+	c.inputShare.Add(-c.takenBytes)
+	c.takenBytes = c.inputBytes
+	c.inputBytes = 0
+
 	if c.isPaused {
 		c.schedule()
 	}
@@ -113,31 +135,48 @@ func (c *connection) send(message []byte) {
 		c.outputTaken.Wait()
 	}
 	if !c.isClosing {
-		c.output = c.output.add(message)
+		c.addOutput(message)
 		c.schedule()
 	}
 }
 
-// close closes the connection after the queued output and the message last, which may be nil. A
+// addOutput appends a message to the output. c.mu is held.
+func (c *connection) addOutput(message []byte) {
+	before := len(c.output)
+	c.output = c.output.add(message)
+	c.outputShare.Add(len(c.output) - before)
+}
+
+// close closes the connection after the queued output and the message last. If that is nil, a
 // WebSocket's close frame gets the reason. If the connection is closing already, close only stops
 // waiting for the program.
-func (c *connection) close(last []byte, reason string) {
+func (c *connection) close(last []byte, reason string) { c.beginClosing(last, reason, false) }
+
+// part is like close, but lets the program close first after it has read GOODBYE.
+func (c *connection) part(goodbye []byte, reason string) { c.beginClosing(goodbye, reason, true) }
+
+func (c *connection) beginClosing(last []byte, reason string, awaitsClose bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.isClosing {
-		c.awaitsClose = false
-	} else {
+	c.awaitsClose = awaitsClose && !c.isClosing
+	if !c.isClosing {
 		c.isClosing = true
 		c.closeReason = reason
-		c.awaitsClose = last != nil
-		if last != nil && len(last) <= c.maxMessageBytes {
-			c.output = c.output.add(last)
+		c.hasLastMessage = last != nil && len(last) <= c.maxMessageBytes
+		if c.hasLastMessage {
+			c.addOutput(last)
 		}
 	}
 
 	c.outputTaken.Broadcast()
 	c.schedule()
+}
+
+// releaseShares takes the connection out of the budget.
+func (c *connection) releaseShares() {
+	c.inputShare.close()
+	c.outputShare.close()
 }
 
 // schedule makes the loop serve the connection. c.mu is held.
@@ -152,183 +191,4 @@ func (c *connection) schedule() {
 	h.scheduled = append(h.scheduled, c)
 	h.mu.Unlock()
 	h.loop.Wake()
-}
-
-// loopHandler implements transport.Handler.
-type loopHandler struct {
-	loop         transport.Loop
-	stallTimeout time.Duration
-	onOpened     func(*connection)
-
-	connections map[transport.ConnID]*connection
-	received    []*connection // the connections that have received their first unprocessed input in this iteration
-	// stallDeadlines has, for each connection with a full outbox, the time by which it must read.
-	stallDeadlines map[*connection]int64
-	spare          []*connection
-
-	mu        sync.Mutex // it is locked after connection.mu
-	scheduled []*connection
-}
-
-func newLoopHandler(l transport.Loop, stallTimeout time.Duration, onOpened func(*connection)) *loopHandler {
-	return &loopHandler{
-		loop:           l,
-		stallTimeout:   stallTimeout,
-		onOpened:       onOpened,
-		connections:    map[transport.ConnID]*connection{},
-		stallDeadlines: map[*connection]int64{},
-	}
-}
-
-func (h *loopHandler) Opened(id transport.ConnID, info *transport.Info) {
-	c := &connection{
-		handler:         h,
-		id:              id,
-		serializer:      info.Serializer,
-		maxMessageBytes: info.MaxMessage,
-		inputReady:      make(chan struct{}, 1),
-		closed:          make(chan struct{}),
-	}
-	c.outputTaken.L = &c.mu
-
-	h.connections[id] = c
-	h.onOpened(c)
-}
-
-func (h *loopHandler) Received(id transport.ConnID, message []byte) {
-	c := h.connections[id]
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if len(c.input) == 0 {
-		h.received = append(h.received, c)
-	}
-	c.input = c.input.add(message)
-
-	if len(c.input) >= maxInputBytes {
-		c.isPaused = true
-		h.loop.Pause(id)
-	}
-}
-
-func (h *loopHandler) Closed(id transport.ConnID, _ error) {
-	c := h.connections[id]
-	delete(h.connections, id)
-	delete(h.stallDeadlines, c)
-
-	c.mu.Lock()
-	c.isClosing = true
-	c.output = nil
-	c.outputTaken.Broadcast()
-	c.mu.Unlock()
-
-	close(c.closed)
-}
-
-func (h *loopHandler) DialFailed(uint64, error) {}
-
-func (h *loopHandler) Pressure(id transport.ConnID, level transport.Level) {
-	c := h.connections[id]
-	if _, isFull := h.stallDeadlines[c]; !isFull {
-		return
-	}
-
-	switch level {
-	case transport.Draining:
-		h.stallDeadlines[c] = h.loop.Now() + int64(h.stallTimeout)
-	case transport.Drained:
-		delete(h.stallDeadlines, c)
-		h.serve(c)
-	}
-}
-
-func (h *loopHandler) Woken() {
-	h.mu.Lock()
-	scheduled := h.scheduled
-	h.scheduled = h.spare
-	h.mu.Unlock()
-
-	for _, c := range scheduled {
-		c.mu.Lock()
-		c.isScheduled = false
-		c.mu.Unlock()
-
-		if h.connections[c.id] == c {
-			h.serve(c)
-		}
-	}
-
-	clear(scheduled)
-	h.spare = scheduled[:0]
-}
-
-// serve resumes the connection's input if there is room, passes its output on, and closes it if
-// that was requested.
-func (h *loopHandler) serve(c *connection) {
-	_, isFull := h.stallDeadlines[c]
-	isFull = isFull || !h.sendBatch(c)
-
-	c.mu.Lock()
-	if c.isPaused && len(c.input) < maxInputBytes {
-		c.isPaused = false
-		h.loop.Resume(c.id)
-	}
-	if isFull {
-		c.mu.Unlock()
-		return
-	}
-
-	c.batch, c.output = c.output, c.batch.emptied()
-	c.outputTaken.Broadcast()
-	isClosing, awaitsClose, reason := c.isClosing, c.awaitsClose, c.closeReason
-	c.mu.Unlock()
-
-	c.unsent = c.batch
-	switch {
-	case !h.sendBatch(c) || !isClosing:
-	case !awaitsClose:
-		h.loop.Refuse(c.id, closeTimeout, nil, reason)
-	case !c.isParting:
-		c.isParting = true
-		h.loop.Part(c.id, closeTimeout)
-	}
-}
-
-// sendBatch moves c.unsent to the outbox, and returns false if that becomes full.
-func (h *loopHandler) sendBatch(c *connection) bool {
-	for len(c.unsent) > 0 {
-		message, rest := c.unsent.cut()
-		if !h.loop.Send(c.id, message, false) {
-			h.stallDeadlines[c] = h.loop.Now() + int64(h.stallTimeout)
-			return false
-		}
-		c.unsent = rest
-	}
-
-	c.unsent = nil
-	return true
-}
-
-// EndIteration wakes each program once for all input of the iteration, and disconnects the stalled
-// ones.
-func (h *loopHandler) EndIteration(now int64) (next int64, again bool) {
-	for _, c := range h.received {
-		select {
-		case c.inputReady <- struct{}{}:
-		default:
-		}
-	}
-	clear(h.received)
-	h.received = h.received[:0]
-
-	for c, deadline := range h.stallDeadlines {
-		if deadline <= now {
-			delete(h.stallDeadlines, c)
-			c.hasStalled.Store(true)
-			h.loop.Reset(c.id)
-		} else if next == 0 || deadline < next {
-			next = deadline
-		}
-	}
-	return next, false
 }

@@ -6,10 +6,11 @@
 //	program ─▶ connection.input ─────▶ handle ─▶ client.Relay ──────▶ nodes
 //	program ◀─ connection.output ◀──── the client's dispatcher ◀───── nodes
 //
-// One event loop of package transport serves all programs, and only copies their messages
-// (connection.go). Each program has a goroutine that logs in (login.go) and then forwards its
-// requests in order (pubsub.go, rpc.go). All output after WELCOME passes the client's dispatcher,
-// so results and events keep their order. Payloads and details stay encoded.
+// One event loop of package transport serves all programs (loop.go). It copies their messages
+// (connection.go), and records each call on its arrival, so that a timer can end the call while it
+// waits (calls.go). Each program has a goroutine that logs in (login.go) and then forwards its
+// requests in order (pubsub.go, calls.go, rpc.go). All output after WELCOME passes the client's
+// dispatcher, so results and events keep their order. Payloads and details stay encoded.
 //
 // # Ids
 //
@@ -26,7 +27,12 @@
 // so the relay takes up to 128 MiB of further publications. Otherwise a program that publishes for
 // each event would block itself.
 //
+// Besides these limits per program, both directions of all programs share one budget (budget.go).
+//
 // # The end of a session
+//
+// A gap notice ends the session unless its events may still arrive. The relay announces
+// x_final_gaps, so the node sends a further notice when an unreachable node has ended.
 //
 // program.end sends the reason, and nothing after it. The publications that the program has sent
 // before its connection closes are still forwarded, and the relay ends when they are acknowledged.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"time"
 
 	"kleeblatt/internal/client"
@@ -46,16 +47,16 @@ func (p *program) end(e ending) {
 	}
 
 	isWelcomed := p.isWelcomed.Load()
-	var last []byte
 	switch {
 	case e.isTransient && (!isWelcomed || p.takesGoodbyeAsFinal.Load()):
 		// The program reconnects only after a lost connection. The close frame has the reason.
+		p.conn.close(nil, e.String())
 	case !isWelcomed || e.reason == wamp.ErrProtocolViolation:
-		last = codec.AppendAbort(nil, p.serializer, e.reason, e.text)
+		p.conn.close(p.encodeEnding(codec.AppendAbort, e), e.String())
 	default:
-		last = codec.AppendGoodbye(nil, p.serializer, e.reason, e.text)
+		p.conn.part(p.encodeEnding(codec.AppendGoodbye, e), e.String())
 	}
-	p.conn.close(last, e.String())
+	p.onDeparture()
 
 	switch {
 	case e == endShutdown:
@@ -63,6 +64,25 @@ func (p *program) end(e ending) {
 		p.log(slog.LevelWarn, "ended the session of a program", "reason", e.reason, "message", e.text)
 	default:
 		p.log(slog.LevelWarn, "refused a program", "reason", e.reason, "message", e.text)
+	}
+}
+
+// encodeEnding returns an ABORT or GOODBYE, without its text if that is too long for the program.
+func (p *program) encodeEnding(appendMessage func([]byte, wamp.Serializer, string, string) []byte, e ending) []byte {
+	if message := appendMessage(nil, p.serializer, e.reason, e.text); len(message) <= p.conn.maxMessageBytes {
+		return message
+	}
+	return appendMessage(nil, p.serializer, e.reason, "")
+}
+
+// endSoon calls end after a random delay, for a cause that reaches the programs of all sidecars at
+// once. They then neither reload their state together, nor leave their procedures without a callee.
+// Only the dispatcher may call it.
+func (p *program) endSoon(e ending) {
+	if p.endTimer == nil {
+		p.endTimer = time.AfterFunc(rand.N(p.sidecar.cfg.CloseSpread), func() {
+			p.relay.Queue(func() { p.end(e) }, 0)
+		})
 	}
 }
 
@@ -74,6 +94,12 @@ func (p *program) onNotice(n client.Notice) {
 		p.log(slog.LevelInfo, "a program has a session at a node", "url", n.URL, "node_session", n.Session)
 	case client.Lost:
 		p.beginOutage(n.Err)
+		p.withdrawOrphanedCalls()
+		if n.HasLeftMinority() {
+			p.minoritySessions = append(p.minoritySessions, n.Session)
+		} else {
+			p.minoritySessions = nil
+		}
 		p.log(slog.LevelWarn, "lost the connection to a node", "url", n.URL, "error", n.Err)
 	case client.Unreached:
 		p.onDialFailure(n.Err)

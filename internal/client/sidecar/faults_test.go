@@ -88,6 +88,18 @@ func TestARestartOfAllNodesEndsASubscribersSession(t *testing.T) {
 	callee.request(`[48,3,{},"com.p"]`, `[68,*,$reg,{}]`)
 }
 
+func TestARepeatedRegistrationIsNotRestoredAfterItsEnd(t *testing.T) {
+	b := startBench(t, "", Config{})
+	p := b.program()
+	p.request(`[64,1,{"invoke":"roundrobin"},"com.p"]`, `[65,1,$reg]`)
+	p.request(`[64,2,{"invoke":"roundrobin"},"com.p"]`, `[65,2,$reg]`)
+	p.request(`[66,3,$reg]`, `[67,3]`)
+
+	b.disconnect()()
+
+	p.request(`[48,4,{},"com.p"]`, `[8,48,4,{},"wamp.error.no_such_procedure"*`)
+}
+
 func TestATestamentIsRestored(t *testing.T) {
 	b := startBench(t, "", Config{})
 	p, watcher := b.program(), b.direct()
@@ -169,10 +181,7 @@ func TestAFastPublisherWaits(t *testing.T) {
 	}()
 
 	for i := range count {
-		got, err := subscriber.read()
-		if !strings.Contains(got, fmt.Sprintf(",[%d,", i)) {
-			t.Fatalf("got %.80s and the error %v, want the event %d", got, err, i)
-		}
+		subscriber.expectNumber(i)
 	}
 }
 
@@ -252,9 +261,15 @@ func TestGoodbyeIsNotConfirmedIfPublicationsAreLost(t *testing.T) {
 
 // The program reads nothing while it writes, and the acknowledgements are behind the burst.
 func TestAProgramThatPublishesForEachEventSurvivesABurst(t *testing.T) {
-	const count, copies = 200, 4
-	cfg := Config{}
-	cfg.Client.MaxQueuedBytes = 64 << 10
+	smallQueue := Config{}
+	smallQueue.Client.MaxQueuedBytes = 64 << 10
+
+	t.Run("with a small queue", func(t *testing.T) { publishForEachEvent(t, smallQueue, 4) })
+	t.Run("with little memory", func(t *testing.T) { publishForEachEvent(t, Config{MemoryLimit: 64 << 20}, 1) })
+}
+
+func publishForEachEvent(t *testing.T, cfg Config, copies int) {
+	const count = 200
 	b := startBench(t, "", cfg)
 	p, publisher := b.program(), b.direct()
 	p.request(`[32,1,{},"com.in"]`, `[33,1,*]`)

@@ -111,6 +111,12 @@ type peer struct {
 
 func dial(t *testing.T, url string, s wamp.Serializer) *peer {
 	t.Helper()
+	return dialWithLimit(t, url, s, 15)
+}
+
+// dialWithLimit is like dial, for a client that accepts messages of up to 512<<exponent bytes.
+func dialWithLimit(t *testing.T, url string, s wamp.Serializer, exponent byte) *peer {
+	t.Helper()
 	network := "tcp"
 	if strings.HasPrefix(url, "unix:") {
 		network = "unix"
@@ -123,7 +129,7 @@ func dial(t *testing.T, url string, s wamp.Serializer) *peer {
 	conn.SetDeadline(time.Now().Add(patience))
 
 	p := &peer{t: t, conn: conn, in: bufio.NewReader(conn), serializer: s, ids: map[string]string{}}
-	conn.Write([]byte{0x7F, 0xF0 | byte(s), 0, 0})
+	conn.Write([]byte{0x7F, exponent<<4 | byte(s), 0, 0})
 	if _, err := p.in.Discard(4); err != nil {
 		t.Fatalf("the RawSocket handshake failed: %v", err)
 	}

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -19,13 +20,13 @@ func (p *program) translateRecipients(o *codec.Options) {
 	}
 
 	if i := slices.Index(o.Eligible, p.sessionID); i >= 0 {
-		o.Eligible[i] = p.currentID(p.sessionID)
+		o.Eligible[i] = p.currentID(p.relay.Context(), p.sessionID)
 	}
 }
 
 // translateMetaArguments replaces the ids of the program's session and registrations among the
 // arguments of a meta procedure.
-func (p *program) translateMetaArguments(m *codec.Message) {
+func (p *program) translateMetaArguments(ctx context.Context, m *codec.Message) {
 	procedure := wamp.UnsafeString(m.URI)
 	if !strings.HasPrefix(procedure, "wamp.") || len(m.Payload.Raw) > maxTranslatedBytes {
 		return
@@ -34,8 +35,8 @@ func (p *program) translateMetaArguments(m *codec.Message) {
 	var args []any
 	hasChanged := false
 	for _, encoded := range codec.EncodedArguments(p.serializer, m.Payload) {
-		if id, isID := codec.ReadValue(p.serializer, encoded).(uint64); isID && p.currentID(id) != id {
-			args = append(args, p.currentID(id))
+		if id, isID := codec.ReadValue(p.serializer, encoded).(uint64); isID && p.currentID(ctx, id) != id {
+			args = append(args, p.currentID(ctx, id))
 			hasChanged = true
 		} else {
 			args = append(args, codec.EncodedValue(encoded))
@@ -55,16 +56,16 @@ func (p *program) translateMetaArguments(m *codec.Message) {
 
 // currentID returns the id that the program's session or registration has in the cluster. It
 // returns any other id unchanged.
-func (p *program) currentID(id uint64) uint64 {
+func (p *program) currentID(ctx context.Context, id uint64) uint64 {
 	if id == p.sessionID {
-		return p.relay.AwaitSessionID()
+		return p.relay.AwaitSessionID(ctx)
 	}
 
 	p.mu.Lock()
 	r := p.registrations[id]
 	p.mu.Unlock()
 	if r != nil {
-		return r.handle.ID()
+		return r.handle.Load().ID()
 	}
 	return id
 }

@@ -42,10 +42,10 @@ func (cfg *Config) Check() error {
 	isPrivate := u.Scheme == "unix" && runtime.GOOS != "windows"
 	hasCredentials := cfg.Client.Credentials != nil
 	switch {
-	case hasCredentials && !isPrivate && cfg.LocalTicket == "":
+	case hasCredentials && !isPrivate && cfg.LocalTicket == nil:
 		return errors.New("every user of this machine could use the sidecar's credentials: " +
 			"add --local-ticket-file, or listen on a Unix socket")
-	case !hasCredentials && cfg.LocalTicket != "":
+	case !hasCredentials && cfg.LocalTicket != nil:
 		return errors.New("--local-ticket-file protects the sidecar's own credentials, but there are none: " +
 			"add --authid and --secret-file, or let the program send its ticket to the cluster")
 	}
@@ -117,10 +117,16 @@ var errWebPage = errors.New("the sidecar does not serve web pages: connect them 
 // checkOrigin refuses web pages. Libraries such as wampy and websocket-client send the sidecar's
 // own address as their origin. No page has that origin, because the sidecar serves none, unless its
 // site's name was rebound to this machine.
-func checkOrigin(origin, host string) error {
+//
+// Pawl, which Thruway uses, omits the port. A page on port 80 of this machine has that origin too,
+// but it cannot change its browser's User-Agent.
+func checkOrigin(origin, host, userAgent string) error {
 	scheme, address, _ := strings.Cut(origin, "://")
-	isOwnAddress := strings.EqualFold(address, host) && cors.NamesLocalHost(host)
-	if scheme == "ws" || (scheme == "http" && isOwnAddress) {
+	hostWithoutPort := host[:max(strings.LastIndexByte(host, ':'), 0)]
+	isBrowser := strings.HasPrefix(userAgent, "Mozilla/")
+
+	isOwnAddress := strings.EqualFold(address, host) || (strings.EqualFold(address, hostWithoutPort) && !isBrowser)
+	if scheme == "ws" || (scheme == "http" && isOwnAddress && cors.NamesLocalHost(host)) {
 		return nil
 	}
 	return errWebPage

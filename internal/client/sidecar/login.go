@@ -2,33 +2,37 @@ package sidecar
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/transport"
 )
 
 const (
 	// loginTimeout is how long the sidecar waits for HELLO, and again for AUTHENTICATE.
 	loginTimeout = 10 * time.Second
 	// maxHelloBytes equals a node's limit.
-	maxHelloBytes = 64 << 10
-	// invocationBaseMask selects the bits of the session id after which the invocation ids start.
-	// Some libraries send a late result in their next session, where its id must be unknown.
-	invocationBaseMask = 1<<30 - 1
+	maxHelloBytes = transport.DefaultFirstMessageBytesMax
 )
 
 // loginState holds what the client's dials share.
 type loginState struct {
 	program *program
+
+	// The tokens of kleeblatt.session.renew replace the ticket. The offered one counts before a node
+	// has accepted it, because the earlier one may expire while that call waits for a session.
+	offeredToken, acceptedToken atomic.Pointer[string]
 
 	mu        sync.Mutex
 	mayAsk    bool // the program can still be challenged
@@ -58,14 +62,17 @@ func (p *program) logIn() bool {
 		}
 	}
 
-	login := &loginState{program: p, mayAsk: true}
+	hello.Agent = cmp.Or(p.sidecar.cfg.Agent, hello.Agent)
+	login := &p.login
 	relay, err := client.DialRelay(p.sidecar.closing, cfg, &client.RelayLogin{
 		Hello:     hello,
 		Ticket:    login.getTicket,
 		OnWelcome: login.onWelcome,
+		Share:     p.conn.outputShare,
 	})
 	if err == nil {
 		p.relay = relay
+		p.conn.outputShare.notifyOfRelief(relay.ResumeReading)
 		p.welcome(login)
 	} else if p.sidecar.closing.Err() == context.Canceled {
 		p.end(endShutdown)
@@ -77,9 +84,17 @@ func (p *program) logIn() bool {
 
 // expect receives a message of the login.
 func (p *program) expect(t wamp.MessageType, m *codec.Message) bool {
-	switch {
-	case !p.receive(m, time.After(loginTimeout)):
+	message, ok := p.nextMessage(time.After(loginTimeout))
+	if !ok {
 		p.end(ending{wamp.ErrTimeout, "the program has not sent " + t.String(), true})
+		return false
+	}
+
+	switch err := p.parser.Parse(p.serializer, message, m); {
+	case err != nil && t == wamp.Authenticate: // err may quote the secret, and the reason is logged
+		p.end(violation("the response to CHALLENGE is malformed"))
+	case err != nil:
+		p.end(violation(err.Error()))
 	case m.Type == wamp.Abort:
 		p.end(ending{string(m.URI), "the program has aborted its login", true})
 	case m.Type != t:
@@ -141,7 +156,7 @@ func (p *program) receiveHello() (details codec.HelloDetails, ok bool) {
 func (p *program) admit(hello *codec.HelloDetails) bool {
 	cfg := &p.sidecar.cfg
 	switch {
-	case cfg.LocalTicket != "":
+	case cfg.LocalTicket != nil:
 		return p.checkLocalTicket(hello.AuthMethods)
 	case cfg.Client.Credentials != nil, len(hello.AuthMethods) == 0: // credentials imply a private socket
 		return true
@@ -173,7 +188,7 @@ func (p *program) checkLocalTicket(methods []string) bool {
 	}
 
 	got := sha256.Sum256([]byte(ticket))
-	want := sha256.Sum256([]byte(p.sidecar.cfg.LocalTicket))
+	want := sha256.Sum256([]byte(p.sidecar.cfg.LocalTicket()))
 	if subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
 		p.end(ending{reason: wamp.ErrAuthenticationDenied, text: "the ticket is not the sidecar's local ticket"})
 		return false
@@ -192,7 +207,8 @@ func (p *program) challenge() (ticket string, ok bool) {
 	return string(m.URI), true
 }
 
-// getTicket challenges the program when a node first requests its ticket.
+// getTicket returns the program's latest ticket. It challenges the program when a node first
+// requests one.
 func (l *loginState) getTicket() (string, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -201,7 +217,35 @@ func (l *loginState) getTicket() (string, bool) {
 		l.mayAsk = false
 		l.ticket, l.hasTicket = l.program.challenge()
 	}
+	if token := cmp.Or(l.offeredToken.Load(), l.acceptedToken.Load()); token != nil && l.sessionID != 0 {
+		return *token, l.hasTicket
+	}
 	return l.ticket, l.hasTicket
+}
+
+// offerToken records the token in a call of kleeblatt.session.renew. It returns nil if there is
+// none.
+func (l *loginState) offerToken(m *codec.Message) *string {
+	s := l.program.serializer
+	args := codec.EncodedArguments(s, m.Payload)
+	if len(args) == 0 {
+		return nil
+	}
+	token, isText := codec.DecodeText(s, args[0])
+	if !isText {
+		return nil
+	}
+
+	l.offeredToken.Store(&token)
+	return &token
+}
+
+// settleToken records a node's response to an offered token.
+func (l *loginState) settleToken(token *string, isAccepted bool) {
+	if isAccepted {
+		l.acceptedToken.Store(token)
+	}
+	l.offeredToken.CompareAndSwap(token, nil)
 }
 
 func (l *loginState) onWelcome(m *codec.Message) {
@@ -236,14 +280,13 @@ func (p *program) welcome(login *loginState) {
 	details.SCRAMServerSignature = "" // AuthExtra has it
 
 	// Autobahn rejects a method that it has not used.
-	if cfg := &p.sidecar.cfg; cfg.LocalTicket != "" {
+	if cfg := &p.sidecar.cfg; cfg.LocalTicket != nil {
 		details.AuthMethod = auth.MethodTicket
 	} else if cfg.Client.Credentials != nil {
 		details.AuthMethod = ""
 	}
 
 	p.sessionID = login.sessionID
-	p.lastInvocationID = login.sessionID & invocationBaseMask
 	p.send(codec.AppendWelcome(nil, p.serializer, p.sessionID, &details))
 	p.isWelcomed.Store(true)
 }

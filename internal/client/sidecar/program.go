@@ -24,6 +24,8 @@ type program struct {
 	sidecar    *Sidecar
 	conn       *connection
 	serializer wamp.Serializer
+	login      loginState
+	calls      callTable
 
 	// The following fields are set during the login.
 	relay     *client.Relay
@@ -32,14 +34,19 @@ type program struct {
 	sessionID uint64 // the id in the program's WELCOME
 
 	// Only the goroutine of run uses the following fields. During the login, it lends them to
-	// loginState.ticket.
+	// loginState.getTicket.
 	parser      codec.Parser
 	batch       messages // the input that was taken last
 	unprocessed messages // the end of batch
+	violation   error    // the defect of the message that has ended the input, or nil
 
 	// Only the client's dispatcher uses the following fields.
 	encodedEvent []byte
 	outageTimer  *time.Timer // nil while there is a session
+	endTimer     *time.Timer // see endSoon
+	// minoritySessions lists the sessions that the relay has left in a minority since it last lost a
+	// connection.
+	minoritySessions []uint64
 
 	outstanding chan struct{} // a semaphore with one token for each outstanding request
 
@@ -51,29 +58,33 @@ type program struct {
 	mu               sync.Mutex // the client may hold its own locks while this one is locked
 	subscriptions    map[uint64]*subscription
 	registrations    map[uint64]*registration
-	calls            map[uint64]*client.RelayedCall // by the program's request id
-	invocations      map[uint64]*client.Invocation  // by the request id that the program knows
-	invocationIDs    map[*client.Invocation]uint64  // the inverse of invocations
+	invocations      map[uint64]*client.Invocation // by the request id that the program knows
+	invocationIDs    map[*client.Invocation]uint64 // the inverse of invocations
 	lastInvocationID uint64
 }
 
 func newProgram(s *Sidecar, c *connection) *program {
-	return &program{
+	p := &program{
 		sidecar:       s,
 		conn:          c,
 		serializer:    c.serializer,
 		outstanding:   make(chan struct{}, maxOutstandingRequests),
 		subscriptions: map[uint64]*subscription{},
 		registrations: map[uint64]*registration{},
-		calls:         map[uint64]*client.RelayedCall{},
+		calls:         callTable{byRequest: map[uint64]*call{}},
 		invocations:   map[uint64]*client.Invocation{},
 		invocationIDs: map[*client.Invocation]uint64{},
 	}
+	p.login.program = p
+	p.login.mayAsk = true
+	return p
 }
 
 // run serves the program until its session has ended on both sides.
 func (p *program) run() {
 	defer context.AfterFunc(p.sidecar.closing, func() { p.end(endShutdown) })()
+	defer p.conn.releaseShares()
+	defer p.calls.endAll()
 
 	if !p.logIn() {
 		return
@@ -85,11 +96,17 @@ func (p *program) run() {
 	go p.superviseRelay(finished)
 
 	saidGoodbye := p.forwardRequests()
+	p.onDeparture()
 	if p.conn.hasStalled.Load() {
 		p.log(slog.LevelWarn, "disconnected a program that has stopped reading its messages")
 	}
 
 	lost := p.relay.AwaitPublications()
+	if p.violation != nil {
+		p.awaitQueuedOutput()
+		p.end(violation(p.violation.Error()))
+	}
+
 	switch {
 	case lost > 0:
 		p.reportLoss(lost)
@@ -161,24 +178,30 @@ func (p *program) stopRelayWhenIdle(patience time.Duration) {
 	p.relay.Stop(client.ErrClosed)
 }
 
-// completeGoodbye leaves the cluster, and then responds to the program's GOODBYE.
-func (p *program) completeGoodbye() {
+// awaitQueuedOutput waits until the responses that are queued now have been passed to the
+// connection.
+func (p *program) awaitQueuedOutput() {
 	delivered := make(chan struct{})
 	p.relay.Queue(func() { close(delivered) }, 0)
 	select {
 	case <-delivered:
 	case <-p.relay.Context().Done():
 	}
+}
+
+// completeGoodbye leaves the cluster, and then responds to the program's GOODBYE.
+func (p *program) completeGoodbye() {
+	p.awaitQueuedOutput()
 
 	// Close waits for the dispatcher, which blocks while the program does not read.
 	goodbye := codec.AppendGoodbye(nil, p.serializer, wamp.CloseGoodbyeAndOut, "")
-	context.AfterFunc(p.relay.Context(), func() { p.conn.close(goodbye, sessionEndedText) })
+	context.AfterFunc(p.relay.Context(), func() { p.conn.part(goodbye, sessionEndedText) })
 	p.relay.Close()
 }
 
-// receive parses the next message into m, which is valid until the next call. It returns false
-// after the last message, after an invalid one, and when timeout fires.
-func (p *program) receive(m *codec.Message, timeout <-chan time.Time) bool {
+// nextMessage returns the next message, which is valid until the next call. It returns false after
+// the last message, and when timeout fires.
+func (p *program) nextMessage(timeout <-chan time.Time) (message []byte, ok bool) {
 	if len(p.unprocessed) == 0 {
 		if p.isWelcomed.Load() {
 			p.relay.Flush()
@@ -187,48 +210,98 @@ func (p *program) receive(m *codec.Message, timeout <-chan time.Time) bool {
 		p.unprocessed = p.batch
 	}
 	if len(p.unprocessed) == 0 {
-		return false
+		return nil, false
 	}
 
-	var message []byte
 	message, p.unprocessed = p.unprocessed.cut()
-	if err := p.parser.Parse(p.serializer, message, m); err != nil {
-		p.end(violation(err.Error()))
-		return false
-	}
-	return true
+	return message, true
 }
 
-// forwardRequests handles the messages of an established session. It reports whether the program
-// has ended the session with GOODBYE.
+// forwardRequests handles the messages of an established session, up to the first one that violates
+// the protocol. It reports whether the program has ended the session with GOODBYE.
 func (p *program) forwardRequests() (saidGoodbye bool) {
 	var m codec.Message
-	for p.receive(&m, nil) {
-		switch m.Type {
-		case wamp.Goodbye:
+	for p.violation == nil {
+		message, ok := p.nextMessage(nil)
+		if !ok {
+			return false
+		}
+
+		switch err := p.parser.Parse(p.serializer, message, &m); {
+		case err != nil:
+			p.violation = p.refuseMalformed(&m, err)
+		case m.Type == wamp.Goodbye:
 			return !p.hasEnded.Load()
-		case wamp.Abort:
+		case m.Type == wamp.Abort:
 			return false
-		case wamp.Publish:
-			p.publish(&m)
-		case wamp.Subscribe, wamp.Unsubscribe, wamp.Register, wamp.Unregister, wamp.Call:
-			p.handleRequest(&m)
-		case wamp.Cancel:
-			p.cancelCall(&m)
-		case wamp.Yield:
-			p.respond(&m)
-		case wamp.Error:
-			if m.RequestType != wamp.Invocation {
-				p.end(violation("a client may send ERROR only for an INVOCATION"))
-				return false
-			}
-			p.respond(&m)
 		default:
-			p.end(violation("unexpected message " + m.Type.String()))
-			return false
+			p.violation = p.forward(&m)
 		}
 	}
 	return false
+}
+
+// forward passes a message on, or returns how it violates the protocol.
+func (p *program) forward(m *codec.Message) error {
+	switch m.Type {
+	case wamp.Publish:
+		p.publish(m)
+	case wamp.Subscribe, wamp.Unsubscribe, wamp.Register, wamp.Unregister:
+		p.handleRequest(m)
+	case wamp.Call:
+		c := p.calls.takeNext()
+		if c.isDuplicate {
+			return errors.New("the request id is in use by a pending call")
+		}
+		p.call(c, m)
+	case wamp.Cancel:
+		p.cancelCall(m)
+	case wamp.Yield, wamp.Error:
+		if m.Type == wamp.Error && m.RequestType != wamp.Invocation {
+			return errors.New("a client may send ERROR only for an INVOCATION")
+		}
+		if len(m.Options.PPTScheme) > 0 && !p.announcesPassthru() { // the node never sees a late response
+			return errors.New("ppt_scheme requires the feature payload_passthru_mode; announce it in HELLO")
+		}
+		p.respond(m)
+	default:
+		return errors.New(m.Type.String() + " is not expected in an open session")
+	}
+	return nil
+}
+
+func (p *program) announcesPassthru() bool {
+	r := &p.roles
+	features := r.PublisherFeatures | r.SubscriberFeatures | r.CallerFeatures | r.CalleeFeatures
+	return features&wamp.FeaturePayloadPassthru != 0
+}
+
+// refuseMalformed fails only the request or call of a message whose sole defect is a payload that
+// cannot be forwarded, as a node does. It returns any other parse error.
+func (p *program) refuseMalformed(m *codec.Message, parseErr error) error {
+	if syntax, ok := errors.AsType[*codec.SyntaxError](parseErr); !ok || !syntax.Recoverable() || m.Request == 0 {
+		return parseErr
+	}
+
+	switch m.Type {
+	case wamp.Publish, wamp.Call, wamp.Subscribe, wamp.Register:
+		if m.Type == wamp.Publish && !m.Options.Acknowledge {
+			p.log(slog.LevelWarn, "a publication without acknowledge has failed", "error", parseErr)
+		} else if p.beginRequest() {
+			p.queueFailure(m.Type, m.Request, refusal(wamp.ErrInvalidArgument, parseErr.Error()))
+		}
+		return nil
+	case wamp.Yield, wamp.Error:
+		failure := codec.Message{Type: wamp.Error, RequestType: wamp.Invocation, Request: m.Request}
+		failure.URI = []byte(wamp.ErrInvalidArgument)
+		if m.Type == wamp.Error {
+			failure.RequestType = m.RequestType
+			failure.URI = m.URI
+		}
+		_, failure.Payload = codec.AppendPayload(nil, p.serializer, []any{parseErr.Error()}, nil)
+		return p.forward(&failure)
+	}
+	return parseErr
 }
 
 // handleRequest forwards a request that always has a response.
@@ -247,12 +320,10 @@ func (p *program) handleRequest(m *codec.Message) {
 		err = p.register(m)
 	case wamp.Unregister:
 		err = p.unregister(m)
-	case wamp.Call:
-		err = p.call(m)
 	}
 
 	if err != nil {
-		p.queueResponse(p.errorResponse(m.Type, m.Request, err))
+		p.queueFailure(m.Type, m.Request, err)
 	}
 }
 
@@ -279,7 +350,8 @@ func (p *program) sendResponse(message []byte) {
 	<-p.outstanding
 }
 
-// send passes a message to the connection. After WELCOME, only the dispatcher may call it.
+// send passes a message to the connection. After WELCOME, only the dispatcher may call it. A
+// message that is too large ends the session, because the program must not miss an event unawares.
 func (p *program) send(message []byte) {
 	if len(message) > p.conn.maxMessageBytes {
 		p.end(ending{
@@ -307,18 +379,33 @@ func refusal(uri, text string) error {
 	return &client.Error{URI: uri, Payload: client.Args(text)}
 }
 
-// errorResponse encodes the ERROR for a request that has failed.
+// queueFailure queues the ERROR for a request that has failed. It does not block.
+func (p *program) queueFailure(t wamp.MessageType, request uint64, err error) {
+	// The client blames a request for the node's ABORT, which the program gets instead.
+	if !client.HasURI(err, wamp.ErrProtocolViolation) {
+		p.queueResponse(p.errorResponse(t, request, err))
+	}
+}
+
+// errorResponse encodes the ERROR for a request that has failed. It omits a payload that is too
+// large for the program.
 func (p *program) errorResponse(t wamp.MessageType, request uint64, err error) []byte {
-	if refused, ok := errors.AsType[*client.Error](err); ok {
-		payload, _ := refused.Payload.Transcode(p.serializer)
-		return codec.AppendError(nil, p.serializer, t, request, []byte(refused.URI), payload.Payload)
+	refused, isRefused := errors.AsType[*client.Error](err)
+	switch {
+	case isRefused:
+	case errors.Is(err, client.ErrInvalidRequest):
+		refused = &client.Error{URI: wamp.ErrInvalidArgument, Payload: client.Args(err.Error())}
+	default:
+		text := "the request may have taken effect, but the sidecar has lost its node: " + err.Error()
+		refused = &client.Error{URI: wamp.ErrCanceled, Payload: client.Args(text)}
 	}
 
-	if errors.Is(err, client.ErrInvalidRequest) {
-		return codec.AppendErrorText(nil, p.serializer, t, request, wamp.ErrInvalidArgument, err.Error())
+	payload, _ := refused.Payload.Transcode(p.serializer)
+	message := codec.AppendError(nil, p.serializer, t, request, []byte(refused.URI), payload.Payload)
+	if len(message) > p.conn.maxMessageBytes {
+		return codec.AppendError(nil, p.serializer, t, request, []byte(refused.URI), codec.Payload{})
 	}
-	return codec.AppendErrorText(nil, p.serializer, t, request, wamp.ErrCanceled,
-		"the request may have taken effect, but the sidecar has lost its node: "+err.Error())
+	return message
 }
 
 // log writes a line about the program, unless there have been many of its kind.

@@ -169,7 +169,7 @@ func TestBadInputEndsOnlyItsOwnSession(t *testing.T) {
 
 	for _, message := range []string{
 		`not JSON`, `[]`, `[99]`, `[16,1,{},7]`, `[16,1,{"exclude":"x"},"com.a"]`, `[36,1,1,{}]`, `[8,48,1,{},"a.b"]`,
-		`[1,"realm1",{"roles":{"caller":{}}}]`, `[16,1,{},"com.a",` + strings.Repeat("[", 1<<20),
+		`[1,"realm1",{"roles":{"caller":{}}}]`, `[16,1,{},"com.a",[`,
 	} {
 		p := b.program()
 		p.write([]byte(message))
@@ -219,4 +219,23 @@ func TestRandomMessagesAffectNoOtherProgram(t *testing.T) {
 	}
 
 	bystander.awaitResult("wamp.session.count", ",[1]]")
+}
+
+var tooDeep = strings.Repeat("[", 2000) + strings.Repeat("]", 2000)
+
+func TestAPayloadThatCannotBeForwardedFailsOnlyItsRequest(t *testing.T) {
+	b := startBench(t, "", Config{})
+	callee, caller := b.program(), b.program()
+	callee.request(`[64,1,{},"com.p"]`, `[65,1,$reg]`)
+
+	caller.write([]byte(`[16,1,{"acknowledge":true},"com.a",` + tooDeep + `]`))
+	caller.expect(`[8,16,1,{},"wamp.error.invalid_argument"*`)
+	caller.write([]byte(`[48,2,{},"com.p",` + tooDeep + `]`))
+	caller.expect(`[8,48,2,{},"wamp.error.invalid_argument"*`)
+
+	caller.send(`[48,3,{},"com.p"]`)
+	callee.expect(`[68,$inv,$reg,{}]`)
+	callee.write([]byte(`[70,` + callee.ids["inv"] + `,{},` + tooDeep + `]`))
+	caller.expect(`[8,48,3,{},"wamp.error.invalid_argument"*`)
+	callee.request(`[66,2,$reg]`, `[67,2]`)
 }

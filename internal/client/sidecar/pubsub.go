@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"log/slog"
+	"slices"
 	"strings"
 
 	"kleeblatt/internal/client"
@@ -15,30 +16,30 @@ const (
 	gapNoStart     = "no_start"
 )
 
+// publicationOverheadBytes is about the memory of an unacknowledged publication besides its text.
+const publicationOverheadBytes = 320
+
 func (p *program) publish(m *codec.Message) {
 	p.translateRecipients(&m.Options)
-	if !m.Options.Acknowledge {
-		p.relay.Publish(m, p.onUnawaitedPublished)
+	request, wantsResponse := m.Request, m.Options.Acknowledge
+	if wantsResponse && !p.beginRequest() {
 		return
 	}
 
-	if !p.beginRequest() {
-		return
-	}
-	request := m.Request
+	bytes := publicationOverheadBytes + len(m.URI) + len(m.Dict) + len(m.Payload.Raw)
+	p.conn.inputShare.Add(bytes)
 	p.relay.Publish(m, func(publication uint64, err error) {
-		if err != nil {
-			p.queueResponse(p.errorResponse(wamp.Publish, request, err))
-		} else {
+		p.conn.inputShare.Add(-bytes)
+
+		switch {
+		case wantsResponse && err == nil:
 			p.queueResponse(codec.AppendPublished(nil, p.serializer, request, publication))
+		case wantsResponse:
+			p.queueFailure(wamp.Publish, request, err)
+		case err != nil:
+			p.log(slog.LevelWarn, "a publication without acknowledge has failed", "error", err)
 		}
 	})
-}
-
-func (p *program) onUnawaitedPublished(_ uint64, err error) {
-	if err != nil {
-		p.log(slog.LevelWarn, "a publication without acknowledge has failed", "error", err)
-	}
 }
 
 // subscription is what the program knows as one subscription id. program.mu guards it.
@@ -165,7 +166,7 @@ func (s *subscriber) OnEvent(e client.Event) {
 		return
 	}
 
-	p.encodedEvent = codec.AppendMessage(messages(p.encodedEvent).emptied(), p.serializer, &codec.Message{
+	p.encodedEvent = codec.AppendMessage(p.encodedEvent, p.serializer, &codec.Message{
 		Type:    wamp.Event,
 		Request: s.id,
 		ID:      e.Publication,
@@ -173,6 +174,7 @@ func (s *subscriber) OnEvent(e client.Event) {
 		Payload: e.Payload.Payload,
 	})
 	p.send(p.encodedEvent)
+	p.encodedEvent = messages(p.encodedEvent).emptied()
 }
 
 // OnGap ends the session if the program has missed events that will not arrive later.
@@ -182,16 +184,20 @@ func (s *subscriber) OnGap(gap client.Gap) {
 		return
 	}
 
-	// The events of an unreachable node arrive when it returns, or another notice follows then. A
-	// subscription that is made while a node is absent starts there when the node returns. A notice
-	// names no node if the cluster has forgotten it, as after a restart of all nodes.
-	isNewSubscription := gap.Reason == gapNoStart && s.firstSession == p.relay.SessionID()
+	// The events of an unreachable node arrive when it returns, or wamp.GapNodeEnded follows. A
+	// subscription that is made while a node is absent starts there when the node returns, or when
+	// the relay moves to that node's side. A notice names no node if the cluster has forgotten it,
+	// as after a restart of all nodes.
+	isInFirstSession := s.firstSession == p.relay.SessionID() || slices.Contains(p.minoritySessions, s.firstSession)
+	isNewSubscription := gap.Reason == gapNoStart && isInFirstSession
 	isAboutAbsentNode := gap.Node != "" && (gap.Reason == gapUnreachable || isNewSubscription)
 	switch {
 	case gap.Complete:
 		p.log(slog.LevelInfo, "a node has crashed, but no acknowledged event is lost", "node", gap.Node)
 	case isAboutAbsentNode || !s.isReplayable:
 		p.log(slog.LevelWarn, "a program may have missed events", "gap", gap.String())
+	case gap.Reason == wamp.GapNodeEnded:
+		p.endSoon(ending{wamp.CloseEventsLost, gap.String(), true})
 	default:
 		p.end(ending{wamp.CloseEventsLost, gap.String(), true})
 	}
@@ -227,7 +233,7 @@ func (p *program) removeSubscription(id uint64) bool {
 
 func (p *program) unsubscribe(m *codec.Message) error {
 	if !p.removeSubscription(m.ID) {
-		return &client.Error{URI: wamp.ErrNoSuchSubscription}
+		return refusal(wamp.ErrNoSuchSubscription, "no such subscription")
 	}
 
 	p.queueResponse(codec.AppendUnsubscribed(nil, p.serializer, m.Request))

@@ -1,6 +1,9 @@
 package sidecar
 
 import (
+	"cmp"
+	"sync/atomic"
+
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -20,69 +23,18 @@ func (p *program) encode(m *codec.Message) []byte {
 	return codec.AppendMessage(make([]byte, 0, size), p.serializer, m)
 }
 
-func (p *program) call(m *codec.Message) error {
-	if string(m.URI) == wamp.ProcedureResume {
-		return refusal(wamp.ErrFeatureNotSupported, "the sidecar resumes the session's subscriptions itself")
-	}
-	p.translateMetaArguments(m)
-
-	request := m.Request
-	call := new(client.RelayedCall)
-	p.mu.Lock()
-	p.calls[request] = call
-	p.mu.Unlock()
-
-	var err error
-	*call, err = p.relay.Call(m, func(response *codec.Message, err error) { p.onCallResponse(request, response, err) })
-	if err != nil {
-		p.forgetCall(request)
-	}
-	return err
-}
-
-func (p *program) onCallResponse(request uint64, response *codec.Message, err error) {
-	if response == nil {
-		p.forgetCall(request)
-		p.queueResponse(p.errorResponse(wamp.Call, request, err))
-		return
-	}
-
-	renumbered := *response
-	renumbered.Request = request
-	if response.Options.Progress {
-		p.queue(p.encode(&renumbered))
-	} else {
-		p.forgetCall(request)
-		p.queueResponse(p.encode(&renumbered))
-	}
-}
-
-func (p *program) forgetCall(request uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.calls, request)
-}
-
-func (p *program) cancelCall(m *codec.Message) {
-	p.mu.Lock()
-	call := p.calls[m.Request]
-	p.mu.Unlock()
-
-	if call != nil {
-		p.relay.Cancel(*call, m)
-	}
-}
-
 // registration is the client's handler for one REGISTER. It implements client.RelayedCallee.
 type registration struct {
 	program      *program
 	request      uint64
-	respondsLate bool                 // the program has set x_late_response
-	handle       *client.Registration // only the goroutine of program.run uses it
+	respondsLate bool // the program has set x_late_response
+	handle       atomic.Pointer[client.Registration]
 
 	// program.mu guards the following fields.
 	id        uint64 // 0 until REGISTERED has been queued
 	revokedBy string // the reason of a revocation that has overtaken OnResponse, or ""
+	// earlier is the previous REGISTER that has got the same id, as in a shared registration.
+	earlier *registration
 }
 
 func (p *program) register(m *codec.Message) error {
@@ -94,8 +46,8 @@ func (p *program) register(m *codec.Message) error {
 	}
 
 	r := &registration{program: p, request: m.Request, respondsLate: m.Options.LateResponse}
-	var err error
-	r.handle, err = p.relay.Register(m, r)
+	handle, err := p.relay.Register(m, r)
+	r.handle.Store(handle)
 	return err
 }
 
@@ -107,7 +59,7 @@ func (r *registration) OnResponse(id uint64, err error) {
 	if err == nil {
 		r.confirm(id)
 	} else if r.id == 0 {
-		p.queueResponse(p.errorResponse(wamp.Register, r.request, err))
+		p.queueFailure(wamp.Register, r.request, err)
 	}
 }
 
@@ -119,6 +71,7 @@ func (r *registration) confirm(id uint64) {
 
 	p := r.program
 	r.id = id
+	r.earlier = p.registrations[id]
 	p.registrations[id] = r
 	p.queueResponse(codec.AppendRegistered(nil, p.serializer, r.request, id))
 	if r.revokedBy != "" {
@@ -141,6 +94,7 @@ func (r *registration) OnRevoked(reason string) {
 func (r *registration) revoke() {
 	p := r.program
 	delete(p.registrations, r.id)
+	p.relay.Queue(r.forgetEarlier, 0)
 
 	if p.roles.CalleeFeatures&wamp.FeatureRegistrationRevocation != 0 {
 		p.queue(codec.AppendUnregisteredRevoked(nil, p.serializer, r.id, r.revokedBy))
@@ -150,41 +104,61 @@ func (r *registration) revoke() {
 	p.relay.Queue(func() { p.end(e) }, 0)
 }
 
+// forgetEarlier keeps the client from restoring the earlier REGISTERs of an ended registration.
+func (r *registration) forgetEarlier() {
+	for e := r.earlier; e != nil; e = e.earlier {
+		if handle := e.handle.Load(); handle != nil {
+			r.program.relay.Forget(handle)
+		}
+	}
+}
+
 func (p *program) unregister(m *codec.Message) error {
 	p.mu.Lock()
 	r := p.registrations[m.ID]
 	delete(p.registrations, m.ID)
 	p.mu.Unlock()
 	if r == nil {
-		return &client.Error{URI: wamp.ErrNoSuchRegistration}
+		return refusal(wamp.ErrNoSuchRegistration, "no such registration")
 	}
 
-	p.relay.Unregister(r.handle)
+	r.forgetEarlier()
+	p.relay.Unregister(r.handle.Load())
 	p.queueResponse(codec.AppendUnregistered(nil, p.serializer, m.Request))
 	return nil
 }
 
 func (r *registration) OnInvocation(inv *client.Invocation, m *codec.Message) {
+	if uri, text := r.queueInvocation(inv, m); uri != "" {
+		inv.Decline(uri, text)
+	}
+}
+
+// queueInvocation passes an INVOCATION on, or returns the error with which to decline it.
+func (r *registration) queueInvocation(inv *client.Invocation, m *codec.Message) (uri, text string) {
 	p := r.program
-	renumbered := *m
-
 	p.mu.Lock()
-	r.confirm(m.ID)
-	hasRoom := len(p.invocations) < maxInvocations
-	if hasRoom {
-		p.lastInvocationID++
-		renumbered.Request = p.lastInvocationID
-		renumbered.ID = r.id
-		p.invocations[renumbered.Request] = inv
-		p.invocationIDs[inv] = renumbered.Request
-	}
-	p.mu.Unlock()
+	defer p.mu.Unlock()
 
-	if hasRoom {
-		p.queue(p.encode(&renumbered))
-	} else {
-		inv.Decline(wamp.ErrUnavailable, "the callee has too many invocations to which it has not responded")
+	r.confirm(m.ID)
+	if len(p.invocations) >= maxInvocations {
+		return wamp.ErrUnavailable, "the callee has too many invocations to which it has not responded"
 	}
+
+	// The ids start where the node starts them: at 1 in a strict realm, and otherwise at random.
+	renumbered := *m
+	renumbered.Request = cmp.Or(p.lastInvocationID, m.Request-1) + 1
+	renumbered.ID = r.id
+	encoded := p.encode(&renumbered)
+	if len(encoded) > p.conn.maxMessageBytes {
+		return wamp.ErrPayloadSizeExceeded, "the message exceeds the receiver's size limit; send a smaller message"
+	}
+
+	p.lastInvocationID = renumbered.Request
+	p.invocations[renumbered.Request] = inv
+	p.invocationIDs[inv] = renumbered.Request
+	p.queue(encoded)
+	return "", ""
 }
 
 func (r *registration) OnInterrupt(inv *client.Invocation, mode wamp.CancelMode) {

@@ -12,6 +12,8 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/logsample"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport"
 )
 
@@ -21,6 +23,8 @@ const (
 	DefaultOutageTimeout = 30 * time.Second
 	// DefaultStallTimeout is the default of Config.StallTimeout.
 	DefaultStallTimeout = 30 * time.Second
+	// DefaultCloseSpread is the default of Config.CloseSpread.
+	DefaultCloseSpread = 5 * time.Second
 
 	// maxPrograms limits the connections.
 	maxPrograms = 1024
@@ -35,10 +39,17 @@ type Config struct {
 	// Listen is a ws or rs URL with a loopback address, or a unix URL.
 	Listen string
 	// Client is the template for each program's client. If it has Credentials, they replace the
-	// program's login.
+	// program's login, and GetCredentials may supply newer ones.
 	Client client.Config
-	// LocalTicket, if set, is the ticket with which programs log in to use Client.Credentials.
-	LocalTicket auth.Secret
+	// LocalTicket, if set, returns the ticket with which programs log in to use Client.Credentials.
+	LocalTicket func() auth.Secret
+	// Agent, if set, replaces the agent in each program's HELLO.
+	Agent string
+	// MemoryLimit is the memory that the process may use, in bytes; 0 means no limit.
+	MemoryLimit int64
+	// CloseSpread is the time over which the sessions end when a node has died with events that may
+	// be lost; 0 means DefaultCloseSpread.
+	CloseSpread time.Duration
 	// OutageTimeout is how long a session lasts without a node; 0 means DefaultOutageTimeout.
 	OutageTimeout time.Duration
 	// StallTimeout is how long a program may leave its full output unread; 0 means
@@ -55,6 +66,7 @@ type Sidecar struct {
 	cfg        Config
 	url        string
 	server     *transport.Server
+	budget     budget
 	logSampler *logsample.Sampler
 	socketPath string // the path of the Unix socket, or ""
 
@@ -73,24 +85,28 @@ func Start(cfg Config) (*Sidecar, error) {
 	}
 	cfg.OutageTimeout = cmp.Or(cfg.OutageTimeout, DefaultOutageTimeout)
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, DefaultStallTimeout)
+	cfg.CloseSpread = cmp.Or(cfg.CloseSpread, DefaultCloseSpread)
 	cfg.ShutdownPatience = cmp.Or(cfg.ShutdownPatience, client.DefaultClosePatience)
 	cfg.Client.MaxQueuedBytes = cmp.Or(cfg.Client.MaxQueuedBytes, maxQueuedBytes)
 
 	s := &Sidecar{cfg: cfg, logSampler: logsample.New(cfg.Log)}
+	s.budget.maxBytes = budgetFor(cfg.MemoryLimit)
 	s.closing, s.startClosing = context.WithCancel(context.Background())
 
 	var err error
 	s.server, err = transport.New(transport.Config{
 		Loops: 1,
 		NewHandler: func(_ int, l transport.Loop) transport.Handler {
-			return newLoopHandler(l, cfg.StallTimeout, s.startProgram)
+			return newLoopHandler(l, cfg.StallTimeout, &s.budget, s.startProgram)
 		},
 		CheckOrigin: checkOrigin,
 		SharesCPU:   true,
+		LastWord: func(s wamp.Serializer, reason string) []byte {
+			return codec.AppendAbort(nil, s, wamp.ErrPayloadSizeExceeded, reason)
+		},
 		Limits: transport.Limits{
-			ConnectionsMax:       maxPrograms,
-			FirstMessageBytesMax: transport.DefaultMessageBytesMax,
-			OutboxBytesMax:       outboxBytes,
+			ConnectionsMax: maxPrograms,
+			OutboxBytesMax: outboxBytes,
 		},
 		Log: cfg.Log,
 	})
@@ -108,14 +124,18 @@ func Start(cfg Config) (*Sidecar, error) {
 // URL returns the listener's URL, with its actual port.
 func (s *Sidecar) URL() string { return s.url }
 
-func (s *Sidecar) startProgram(c *connection) {
+func (s *Sidecar) startProgram(c *connection) observer {
+	p := newProgram(s, c)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing.Err() != nil {
 		c.close(nil, endShutdown.String())
-		return
+		c.releaseShares()
+	} else {
+		s.programs.Go(p.run)
 	}
-	s.programs.Go(newProgram(s, c).run)
+	return p
 }
 
 // Close ends all sessions, and waits for their last publications. It fails if some remain

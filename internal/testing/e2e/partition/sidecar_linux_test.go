@@ -46,3 +46,27 @@ func TestProcessSidecarHidesAShortPartition(t *testing.T) {
 		return got == `["n2"]`
 	})
 }
+
+func TestProcessSidecarReportsTheEventsOfAnIsolatedNodeThatDies(t *testing.T) {
+	c, network := e2e.StartNetworkCluster(t)
+	alone := c.Nodes[0]
+	program := e2e.Connect(t, client.Config{NoReconnect: true}, e2e.StartSidecar(t, c.Nodes[1]).URL)
+	e2e.Record(t, program, "com.orders")
+
+	network.SetPort(0, "down")
+	for _, other := range c.Others(alone) {
+		e2e.Eventually(t, "the others notice the partition", func() bool { return other.State(alone) == "hidden" })
+	}
+	if err := program.Err(); err != nil {
+		t.Fatalf("the session has ended during the partition: %v", err)
+	}
+
+	alone.Kill()
+	alone.Start()
+	network.SetPort(0, "up")
+
+	e2e.Eventually(t, "the session ends", func() bool { return program.Err() != nil })
+	if err := program.Err(); !strings.Contains(err.Error(), wamp.CloseEventsLost) {
+		t.Errorf("the session has ended with %v, want %s", err, wamp.CloseEventsLost)
+	}
+}
