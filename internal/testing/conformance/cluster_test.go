@@ -67,6 +67,9 @@ const (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	if *throughSidecar {
+		skipDifferences()
+	}
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		// Tests with their own nodes spend most of their time waiting.
 		f.Value.Set(fmt.Sprint(platform.LimitParallel(8)))
@@ -192,7 +195,7 @@ func three(t *testing.T, f func(p *place), words func(name string) []string) {
 func closeAll(nodes []*node.Node) {
 	var all sync.WaitGroup
 	for _, n := range nodes {
-		all.Go(n.Close)
+		all.Go(func() { closeNode(n) })
 	}
 	all.Wait()
 }
@@ -242,7 +245,7 @@ func single(t *testing.T, f func(p *place), words ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	t.Cleanup(func() { closeNode(n) })
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
@@ -307,7 +310,11 @@ func (p *place) dial(name string, home int, s speech) *peer {
 // connection opens a plain TCP connection to node home.
 func (p *place) connection(home int) net.Conn {
 	p.Helper()
-	u, err := url.Parse(p.nodes[home].URLs()[0])
+	address, err := clientURL(p.nodes[home])
+	if err != nil {
+		p.Fatal(err)
+	}
+	u, err := url.Parse(address)
 	if err != nil {
 		p.Fatal(err)
 	}

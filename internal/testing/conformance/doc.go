@@ -13,6 +13,9 @@
 // sessions of a test use different serializers and transports, so payloads are always transcoded.
 // The tests encode and decode them with libraries that the router does not use.
 //
+// With the flag -sidecar, each session connects through a sidecar of its node. sidecar_test.go
+// lists the intended differences, whose tests are then skipped.
+//
 // TestMain owns two shared clusters: a single node, and three nodes. A test runs on both at the
 // same time, and no other test runs meanwhile, so it may wait until all routing tables are equal
 // and count their entries. Tests that start their own nodes run last, in parallel. A test owns its
