@@ -1,46 +1,85 @@
+import type {Encoded} from "./codec.ts";
+import type {Payload} from "./payload.ts";
+import type {Dict} from "./protocol.ts";
+
 const maxCount = 16384;
 const maxBytes = 4 << 20;
 /** Subscribers recognize a duplicate for longer than this. */
 const maxAge = 180_000;
+/** The elements that an entry takes in each of the two arrays. */
+const width = 5;
 
-export interface Acknowledged {
+/** What a repeat needs of a publication. */
+export interface Repeatable {
+  topic: string;
+  options: Dict;
+  payload: Payload;
+  serial: number;
   bytes: number;
+  sequenceNumber?: number;
   /** By Date.now, which also advances while the device sleeps. */
-  acknowledgedAt: number;
+  firstSentAt?: number;
 }
 
-/** The latest acknowledged publications, in a ring. A session repeats them if its next node may lack them. */
-export class AcknowledgedRing<T extends Acknowledged> {
+function isEmpty(options: Dict): boolean {
+  for (const _ in options) return false;
+  return true;
+}
+
+/**
+ * The latest acknowledged publications, which a session repeats if its next node may lack them. The ring
+ * stores their fields in two arrays, because the garbage collector would have to copy an object for each.
+ */
+export class AcknowledgedRing {
   size = 0;
-  #entries: (T | undefined)[] = [];
+  #numbers: number[] = [];
+  #references: any[] = [];
+  /** The index of the oldest entry's first element. */
   #oldest = 0;
   #bytes = 0;
 
-  add(entry: T): void {
-    if (this.size === maxCount) this.#takeOldest();
-    this.#entries[(this.#oldest + this.size) % maxCount] = entry;
+  add({topic, options, payload, serial, bytes, sequenceNumber, firstSentAt}: Repeatable, acknowledgedAt: number): void {
+    if (this.size === maxCount) this.#dropOldest();
+    const at = (this.#oldest + this.size * width) % (maxCount * width);
+    const numbers = this.#numbers;
+    const references = this.#references;
+
+    numbers[at] = acknowledgedAt;
+    numbers[at + 1] = bytes;
+    numbers[at + 2] = serial;
+    numbers[at + 3] = sequenceNumber!;
+    numbers[at + 4] = firstSentAt!;
+    references[at] = topic;
+    references[at + 1] = isEmpty(options) ? undefined : options;
+    references[at + 2] = payload[0];
+    references[at + 3] = payload[1];
+
     this.size++;
-    this.#bytes += entry.bytes;
-    this.prune(entry.acknowledgedAt);
+    this.#bytes += bytes;
+    this.prune(acknowledgedAt);
   }
 
   prune(now: number): void {
-    while (this.size && (this.#bytes > maxBytes || now - this.#entries[this.#oldest]!.acknowledgedAt > maxAge)) {
-      this.#takeOldest();
-    }
+    while (this.size && (this.#bytes > maxBytes || now - this.#numbers[this.#oldest] > maxAge)) this.#dropOldest();
   }
 
-  /** Empties the ring, and returns its entries from the oldest on. */
-  takeAll(): T[] {
-    return Array.from({length: this.size}, () => this.#takeOldest());
+  /** Empties the ring, and returns its entries with the times of their acknowledgements, from the oldest on. */
+  takeAll(): [Required<Repeatable>, number][] {
+    return Array.from({length: this.size}, () => {
+      const at = this.#oldest;
+      const [acknowledgedAt, bytes, serial, sequenceNumber, firstSentAt] = this.#numbers.slice(at, at + width);
+      const [topic, options = {}, ...parts] = this.#references.slice(at, at + width);
+      const payload: Encoded[] = parts.filter(Boolean);
+      this.#dropOldest();
+      return [{topic, options, payload, serial, bytes, sequenceNumber, firstSentAt}, acknowledgedAt];
+    });
   }
 
-  #takeOldest(): T {
-    const entry = this.#entries[this.#oldest]!;
-    this.#entries[this.#oldest] = undefined;
+  #dropOldest(): void {
+    const at = this.#oldest;
+    for (let i = at; i < at + width; i++) this.#references[i] = undefined;
     this.size--;
-    this.#bytes -= entry.bytes;
-    this.#oldest = this.size ? (this.#oldest + 1) % maxCount : 0;
-    return entry;
+    this.#bytes -= this.#numbers[at + 1];
+    this.#oldest = this.size ? (at + width) % (maxCount * width) : 0;
   }
 }
