@@ -55,6 +55,7 @@ type publication struct {
 type publicationQueue struct {
 	resume.Publisher[*publication]
 	sequenceName string // the random name that the client sends in x_once
+	suspensions  suspensions
 
 	lastSerial    uint64
 	endedCount    uint64
@@ -285,7 +286,7 @@ func (c *Client) sendDuePublications(mayLinger bool) {
 	}
 
 	s := c.activeSession
-	now := c.now()
+	now := c.publicationTime()
 	for next, ok := q.Next(now); ok; next, ok = q.Next(now) {
 		pub := next.Key
 		pub.firstSession = cmp.Or(pub.firstSession, s.sessionNumber)
@@ -347,7 +348,7 @@ func (s *session) onPublishResponse(pub *publication, m *codec.Message, err erro
 		final = q.Remove(pub)
 	case err == ErrLost: // the next session repeats the publication
 	case err == nil:
-		final = q.OnPublished(s.sessionNumber, pub, receipt, c.now())
+		final = q.OnPublished(s.sessionNumber, pub, receipt, c.publicationTime())
 	case errors.Is(err, ErrTooLarge):
 		final = q.OnSendFailed(s.sessionNumber, pub)
 	default:

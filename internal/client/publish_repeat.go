@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"time"
 
 	"kleeblatt/internal/client/resume"
 	"kleeblatt/internal/wamp"
@@ -11,12 +12,38 @@ import (
 // The node of a new session may be cut off from the nodes that have the client's latest acknowledged
 // publications. Those then enter the queue a second time, although they have ended.
 
+// minSuspension is the smallest difference between the two clocks that counts as a suspension.
+const minSuspension = time.Second
+
+// suspensions adds up the time for which the machine has slept. The monotonic clock stops meanwhile,
+// so a client would repeat publications that the nodes no longer recognize as duplicates.
+type suspensions struct {
+	total    time.Duration
+	wallLead time.Duration // how far the wall clock was ahead of the monotonic one at its latest step
+}
+
+// add returns the monotonic time plus all suspensions. A wall clock that is set back has no effect.
+func (s *suspensions) add(monotonic, wall time.Duration) time.Duration {
+	if step := wall - monotonic - s.wallLead; step.Abs() >= minSuspension {
+		s.total += max(step, 0)
+		s.wallLead += step
+	}
+	return monotonic + s.total
+}
+
+// publicationTime is like now, but includes suspensions. The caller holds c.mu.
+func (c *Client) publicationTime() time.Duration {
+	now := time.Now()
+	wall := time.Duration(now.UnixNano() - c.createdAt.UnixNano())
+	return c.publications.suspensions.add(now.Sub(c.createdAt), wall)
+}
+
 // checkUnconfirmed asks the router which acknowledged publications the session has to repeat. It
 // sends no publication until the response. The caller holds client.mu.
 func (s *session) checkUnconfirmed() {
 	c := s.client
 	q := &c.publications
-	receipt, mustCall := q.CheckUnconfirmed(c.now())
+	receipt, mustCall := q.CheckUnconfirmed(c.publicationTime())
 	if !mustCall {
 		return
 	}
