@@ -248,7 +248,7 @@ func TestRET_04_OwnerNodeDies(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(late.Close)
+		t.Cleanup(func() { closeNode(late) })
 		if err := late.WaitReady(patience); err != nil {
 			t.Fatal(err)
 		}
