@@ -118,6 +118,24 @@ func TestTailShowsTheCausesOfMistakes(t *testing.T) {
 	tail.Await("cannot see any node")
 }
 
+func TestTailShowsThePrograms(t *testing.T) {
+	c := startTailCluster(t, 2)
+	tail := c.Nodes[0].Tail()
+	tail.Await("n2", "watching")
+
+	login := &auth.Credentials{Method: auth.MethodCRA, AuthID: "backend", Secret: "backend-password"}
+	service := e2e.Connect(t, client.Config{Credentials: login, Agent: "orders/2.0"}, c.Nodes[1].WS())
+	e2e.Publish(t, service, "app.news")
+	e2e.Call(t, service, "app.absent")
+	e2e.Connect(t, client.Config{Credentials: login, Agent: "a\x1b[2J\nb"}, c.Nodes[1].WS())
+
+	for _, kind := range []string{"login", "publish", "call"} {
+		tail.Await("n2", kind, "backend[orders/2.0]")
+	}
+	tail.Await("n2", "login", "backend[a")
+	tail.ExpectNone("\x1b")
+}
+
 func TestTailShowsRefusedHandshakes(t *testing.T) {
 	n := startTailCluster(t, 1).Nodes[0]
 	tail := n.Tail("--realm", "realm1", "--user", "ann", "app.")
