@@ -13,7 +13,7 @@ func IsPingID(id uint64) bool { return id == PingSubscriptionID || id == Heartbe
 
 // IsPing reports whether UNSUBSCRIBE is a ping, given that the session has no such subscription.
 func (t *Table) IsPing(slot uint32, id uint64) bool {
-	return IsPingID(id) && (t.BySlot[slot].WantsLargeMessageNotice || t.OfOwnClient.Has(slot))
+	return IsPingID(id) && (t.BySlot[slot].WantsLargeMessageNotice || t.SendsPings.Has(slot))
 }
 
 // HeartbeatEffect returns the effect of a ping on the heartbeats of its connection.

@@ -19,6 +19,7 @@ type Table struct {
 	ClientNetworks []uint32   // by slot; see ClientNetworkOf
 	OfBridge       AgentMarks // the sessions of the HTTP bridge
 	OfOwnClient    AgentMarks // the sessions of any of kleeblatt's clients
+	SendsPings     AgentMarks // see codec.Hello.SendsPings
 	InProcess      AgentMarks // the sessions of the embedding program's own clients
 	Movable        AgentMarks // the sessions whose client can move to another node
 	FollowsReach   AgentMarks // the sessions whose HELLO has wamp.DetailReachAbove

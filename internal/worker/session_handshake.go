@@ -118,6 +118,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	w.core.Sessions.Receivers[slot].DrainWithoutGoodbye = w.core.Config.DrainClose.AppliesToClient(realm.Strict, &h)
 	isBridge := string(h.Agent) == wamp.BridgeAgent
 	w.core.Sessions.OfBridge.Set(slot, isBridge)
+	w.core.Sessions.SendsPings.Set(slot, h.SendsPings())
 	w.core.Sessions.OfOwnClient.Set(slot, h.IsFromOwnClient())
 	w.core.Sessions.Movable.Set(slot, isBridge)
 	w.authenticate(slot, realm, &h)

@@ -55,6 +55,15 @@ func (h *Hello) TakesGoodbyeAsFinal() bool {
 // own agent, so its client is recognised by the features that it has announced since release 0.13.
 // The sidecar passes on its program's agent and features.
 func (h *Hello) IsFromOwnClient() bool {
+	return bytes.HasPrefix(h.Agent, []byte("kleeblatt")) || h.hasOwnFeatures()
+}
+
+// SendsPings reports whether h may be from the Python client, whatever its agent. That client pings
+// without subscribing to kleeblatt.session.on_large, because it sees the progress of a large
+// message.
+func (h *Hello) SendsPings() bool { return string(h.Agent) == "kleeblatt-python" || h.hasOwnFeatures() }
+
+func (h *Hello) hasOwnFeatures() bool {
 	const features = wamp.FeatureStoredValue | wamp.FeatureLimitChanges
-	return bytes.HasPrefix(h.Agent, []byte("kleeblatt")) || h.Roles.SubscriberFeatures&features == features
+	return h.Roles.SubscriberFeatures&features == features
 }
