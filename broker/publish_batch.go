@@ -90,16 +90,11 @@ func (b *publishBatch) tryContinueWithFrame(f *wire.Frame) bool {
 		b.realm.Name == wamp.UnsafeString(f.Realm) && b.tryContinue(session.NoSlot, f.URI)
 }
 
-// mayBeginBatch reports whether later publications may skip the checks that m has passed.
-func (b *Broker) mayBeginBatch(slot uint32, m *codec.Message, to *topicMatches) bool {
-	s := &b.core.Sessions.BySlot[slot]
-	decidesEachMessage := s.Role.Authorizer != nil || b.core.HasHooks || to.historyDisks != 0
-	if decidesEachMessage || m.Options.Has&^batchOptions != 0 || m.Pass.N != 0 {
-		return false
-	}
-
+// optionsAllowBatch reports whether a publication with these options may begin a batch.
+func (b *Broker) optionsAllowBatch(slot uint32, o *codec.Options) bool {
 	// The relay and the bridge check the number of each publication of a sequence.
-	return m.Options.Has&codec.OptOnce == 0 || (s.AuthSource != route.AuthRelay && !b.core.Sessions.OfBridge.Has(slot))
+	checksNumbers := b.core.Sessions.BySlot[slot].AuthSource == route.AuthRelay || b.core.Sessions.OfBridge.Has(slot)
+	return o.Has&^batchOptions == 0 && (o.Has&codec.OptOnce == 0 || !checksNumbers)
 }
 
 // hasBatchOptionValues reports whether options with the batch's keys also have its values.
@@ -120,7 +115,11 @@ func (b *Broker) publishInBatch(slot uint32, m *codec.Message) {
 	f := &b.core.Scratch.RequestFrame
 	f.URI = m.URI
 	f.Payload = m.Payload
-	b.assignPublicationID(f, batch.sequence, m.Options.OnceNumber)
+	if batch.sequence == nil {
+		f.ID = b.core.RandomID()
+	} else {
+		batch.sequence.AssignPublicationID(b.core.Now, f, m.Options.OnceNumber)
+	}
 
 	s := &b.core.Sessions.BySlot[slot]
 	s.TopicRunBytes += uint64(session.EventOverheadBytes + len(m.Payload.Raw))
@@ -129,10 +128,17 @@ func (b *Broker) publishInBatch(slot uint32, m *codec.Message) {
 		b.core.Pauses.Bursts.MarkPublication(slot, f)
 	}
 
-	tooLarge := b.assignSequenceNumber(f, batch.matches, batch.acknowledge)
+	f.Number = b.eventRecovery.store.NextPublicationNumber()
+	tooLarge := batch.matches.isStored && b.attachSequenceNumber(f, batch.matches, batch.acknowledge)
 	b.core.Stats.Published++
 
-	b.deliverInBatch(f, 0)
+	if batch.reuse == reuseAlways || b.tryContinueRun(f, 0) {
+		b.sendToReceiverGroups(f, batch.realm, batch.matches, true)
+		b.chargePublisher(f, 0)
+	} else {
+		batch.reuse = b.deliverPublication(f, batch.realm, batch.matches, slot, 0)
+	}
+
 	if batch.matches.needsFrame(b.core.SelfWorkerSet) { // this check is inlined, and saves the call
 		b.forwardPublication(f, batch.matches, slot)
 	}
@@ -141,17 +147,14 @@ func (b *Broker) publishInBatch(slot uint32, m *codec.Message) {
 	}
 }
 
-// deliverInBatch is deliverPublication for a later publication of the current batch.
-func (b *Broker) deliverInBatch(f *wire.Frame, node route.NodeSlot) {
+// deliverFrameInBatch is deliverPublication for a later frame of the current batch.
+func (b *Broker) deliverFrameInBatch(f *wire.Frame, node route.NodeSlot) {
 	batch := &b.fanout.batch
-	if batch.reuse != reuseAlways && !b.tryContinueRun(f, node) {
-		batch.reuse = b.deliverPublication(f, batch.realm, batch.matches, batch.slot, node)
-		return
-	}
-
-	b.sendToReceiverGroups(f, batch.realm, batch.matches, batch.slot != session.NoSlot)
-	if b.core.Pauses.PublisherLimit.IsActive() {
-		b.core.Pauses.PublisherLimit.Charge(f, node, b.fanout.receiverCount())
+	if batch.reuse == reuseAlways || b.tryContinueRun(f, node) {
+		b.sendToReceiverGroups(f, batch.realm, batch.matches, false)
+		b.chargePublisher(f, node)
+	} else {
+		batch.reuse = b.deliverPublication(f, batch.realm, batch.matches, session.NoSlot, node)
 	}
 }
 

@@ -217,6 +217,9 @@ func (l *loop) flushIfArenaFull(n int) {
 	}
 }
 
+// flushEarly is not inlined, so that flushIfArenaFull is.
+//
+//go:noinline
 func (l *loop) flushEarly() {
 	if len(l.arena.buf) > arenaStartOffset {
 		l.flush()

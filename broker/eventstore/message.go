@@ -145,7 +145,9 @@ func (e *messageEncoder) writeSource(s wire.Source) {
 
 // writeAge appends how many milliseconds ago the given time was. Ages are sent instead of times,
 // because nodes do not share a clock.
-func (e *messageEncoder) writeAge(at, now int64) { e.writeUint(uint64(max(now-at, 0) / millisecond)) }
+func (e *messageEncoder) writeAge(at, now int64) { e.writeUint(ageInMillis(at, now)) }
+
+func ageInMillis(at, now int64) uint64 { return uint64(max(now-at, 0) / millisecond) }
 
 func (e *messageEncoder) writeTimedNumber(p timedPublicationNumber, now int64) {
 	e.writeUint(p.number)
@@ -181,6 +183,18 @@ func (d *messageDecoder) readHeader() (t messageType, from wire.Source) {
 }
 
 func (d *messageDecoder) readUint() uint64 {
+	// Three of the four numbers of a replicated record are usually this short.
+	if b := d.unread; len(b) > 2 {
+		switch {
+		case b[0] < 0x80:
+			d.unread = b[1:]
+			return uint64(b[0])
+		case b[1] < 0x80:
+			d.unread = b[2:]
+			return uint64(b[0]&0x7f) | uint64(b[1])<<7
+		}
+	}
+
 	n, size := binary.Uvarint(d.unread)
 	if size <= 0 {
 		d.markFailed()

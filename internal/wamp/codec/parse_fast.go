@@ -15,7 +15,10 @@ var fastPathHeadElementCounts = [128]uint8{wamp.Publish: 4, wamp.Call: 4, wamp.Y
 // bytes, and with no payload or a list of 1 to 15 arguments. For any other message it returns false,
 // possibly after changing m, and Parse calls parseGeneral instead. Both functions give the same
 // result for the messages that parseFast accepts.
-func (m *Message) parseFast(b []byte) bool {
+func (m *Message) parseFast(b []byte) bool { return m.parseFastAround(b, 0) }
+
+// parseFastAround parses everything but the options. optionsEnd is 0 unless those have been parsed.
+func (m *Message) parseFastAround(b []byte, optionsEnd int) bool {
 	b = b[:len(b):len(b)]
 	if len(b) < 4 || b[0]&0xf0 != 0x90 || b[1] >= 0x80 {
 		return false
@@ -54,13 +57,10 @@ func (m *Message) parseFast(b []byte) bool {
 
 	dictEnd := i + 1
 	if b[i] != 0x80 {
-		if wamp.MessageType(b[1]) != wamp.Publish {
-			return false
+		if optionsEnd == 0 { // continuing after a call would make all messages save their registers
+			return m.parseFastWithOptions(b, i)
 		}
-		dictEnd = i + m.Options.parseFastOptions(b[i:])
-		if dictEnd == i {
-			return false
-		}
+		dictEnd = optionsEnd
 	}
 
 	uriStart := dictEnd
@@ -114,6 +114,15 @@ func (m *Message) parseFast(b []byte) bool {
 	}
 
 	return isShortMsgPackList(arguments)
+}
+
+// parseFastWithOptions parses a message that has options at b[i].
+func (m *Message) parseFastWithOptions(b []byte, i int) bool {
+	if wamp.MessageType(b[1]) != wamp.Publish {
+		return false
+	}
+	length := m.Options.parseFastOptions(b[i:])
+	return length > 0 && m.parseFastAround(b, i+length)
 }
 
 // isShortMsgPackList reports whether b is exactly one valid MessagePack list of 1 to 15 values.

@@ -41,12 +41,12 @@ func newBatchTwin(t *testing.T, clients, stepLimit int, interrupts bool) *batchT
 }
 
 // receive passes a client's message to the node, without ending the loop iteration.
-func (w *batchTwin) receive(client int, message []byte) {
-	l := w.Loops[0]
-	if w.interrupter != nil {
-		l.Handler.Received(w.interrupter.Conn, codec.AppendUnsubscribe(nil, simtest.Serializer, 1, 1))
+func (bt *batchTwin) receive(client int, message []byte) {
+	l := bt.Loops[0]
+	if bt.interrupter != nil {
+		l.Handler.Received(bt.interrupter.Conn, codec.AppendUnsubscribe(nil, simtest.Serializer, 1, 1))
 	}
-	l.Handler.Received(w.clients[client].Conn, message)
+	l.Handler.Received(bt.clients[client].Conn, message)
 	l.Due = true
 }
 
