@@ -2,6 +2,7 @@ package price
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,16 +143,17 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 // countBenchmark runs the flow's benchmark with n and 2n messages. The
 // difference between the two counts excludes startup costs.
 func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile string, err error) {
-	program := filepath.Join(dir, "node.test")
+	program := filepath.Join(dir, "price.test")
 	if out, err := exec.CommandContext(ctx, "go", "test", "-vet=off", "-c", "-o", program,
-		"./internal/node").CombinedOutput(); err != nil {
+		"./chaos/bench/price").CombinedOutput(); err != nil {
 		return 0, "", fmt.Errorf("%w (run this command in the source directory)\n%s", err, out)
 	}
+	messages := cmp.Or(f.messages, counted)
 	var totals [2]int
 	for i := range totals {
 		profile = filepath.Join(dir, fmt.Sprintf("benchmark%d", i))
 		cmd := exec.CommandContext(ctx, program, "-test.run", "^$", "-test.bench", f.benchmark,
-			"-test.benchtime", fmt.Sprintf("%dx", (i+1)*counted))
+			"-test.benchtime", fmt.Sprintf("%dx", (i+1)*messages))
 		wrapInCallgrind(cmd, profile)
 		if err := child.Run(cmd); err != nil {
 			return 0, "", err
@@ -161,7 +163,7 @@ func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile s
 			return 0, "", err
 		}
 	}
-	return (totals[1] - totals[0]) / counted, profile, nil
+	return (totals[1] - totals[0]) / messages, profile, nil
 }
 
 // total returns the instruction count from the totals line of a callgrind

@@ -1,4 +1,4 @@
-package node_test
+package price_test
 
 import (
 	"fmt"
