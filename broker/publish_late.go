@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"time"
+
 	"kleeblatt/broker/eventstore"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
@@ -64,6 +66,25 @@ func hasLaterRetainedEvent(b *Broker, slot uint32, id uint64, f *wire.Frame) boo
 	s := &b.core.Sessions.BySlot[slot]
 	e := s.Realm.Retained().Of(wamp.UnsafeString(f.URI)).LatestFor(s.ID, s.AuthID, s.AuthRole)
 	return e != nil && b.wasReplayed(slot, id, e.ID) && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once)
+}
+
+// isRepeatFromEarlierSession reports whether the current publication repeats one from before the
+// session of an ordinary subscriber. Its client may have had the original on the publisher's former
+// node.
+func (b *Broker) isRepeatFromEarlierSession(slot uint32, f *wire.Frame) bool {
+	// A result of kleeblatt.session.last may have lacked the event. Otherwise a floor hides it.
+	mayFollowPast := f.Flags&wire.FlagRecordedInHistory != 0 && b.core.Sessions.OfOwnClient.Has(slot)
+	if mayFollowPast {
+		return false
+	}
+
+	// The time is rounded down, so that no event is lost. But a client that leaves a minority has had
+	// the events there until the last moment, and expects to miss some.
+	openedAt := time.Duration(b.core.Sessions.BySlot[slot].OpenedAtSeconds) * time.Second
+	if b.core.Sessions.LeavesMinority.Has(slot) {
+		openedAt += time.Second
+	}
+	return b.fanout.arrival.RepeatsEventBefore(b.core.Now, int64(openedAt))
 }
 
 // versionOf returns the version of a publication with retain. A retry whose publisher has already

@@ -115,7 +115,13 @@
 // in order is examined once for all live readers (admit_live.go), and a publisher's consecutive
 // events update them together (admit_run.go).
 //
-// Checks: "no duplicates", "no reorderings", "live events join the past", TestPublisherMovesTwice,
+// The wait rarely times out, because a publisher repeats its acknowledged publications if its new
+// node cannot reach the former one, or has only just reached it again (unconfirmed.go). A publisher
+// that changes nodes within one side of a partition repeats nothing. Instead, the readers of the
+// other side wait for rejoinTime after the first link has returned.
+//
+// Checks: "no acknowledged event is discarded", "clients leave a minority",
+// "no duplicates", "no reorderings", "live events join the past", TestPublisherMovesTwice,
 // TestSharedSequencesAgainstAListPerViewer, TestBatchesDoNotChangeKeptDelivery.
 //
 //  5. A client's last position, and the ids of the events that it has received since, restore its
@@ -209,6 +215,9 @@
 //     the same session of the publisher has reached its node. The retry then counts as a duplicate.
 //     The same applies if a partition has kept the subscription from the node of the first
 //     attempt, or if a link's window has overflowed and lost that attempt.
+//   - Such a subscription does not get the repeat of an event from before its session, because its
+//     client may have had the original. It can get one from the second in which the session began, and
+//     kleeblatt's own clients get those of a history with per_topic, which their past may lack.
 //
 // # Acknowledgements without a copy
 //
@@ -243,7 +252,11 @@
 //   - An early subscription gets no_start if its session ends, and in place of an event without a
 //     number that would have to wait for its turn.
 //   - A publisher that changes nodes causes out_of_order if its earlier source is not replayed
-//     within 2 s (invariant 4). That wait also delays the other publishers of the new source.
+//     within 2 s (invariant 4), and it has not repeated the missing events. That wait also delays the
+//     other publishers of the new source. There are three such cases. The publisher cannot repeat, as
+//     over HTTP, or the events are beyond its memory. The new node has never known the former one,
+//     which it cannot tell from a restart of the whole cluster. Or the new node did have the events,
+//     but the subscriber was behind, and a fault then kept it from them.
 //   - If a node dies just after a subscription has begun, the retry of an earlier x_once event can
 //     cause out_of_order.
 //

@@ -121,7 +121,8 @@ func (r *SessionReader) checkDependency(d wire.OnceSequenceDependency) (reached,
 
 	reached = c.publicationNumber >= d.Number || c.sourceFullyRead
 	isReplaying := c.isReplaying(s.now)
-	if reached || (c.outageReported && !isReplaying) {
+	mayReturn := s.mayReturnSoon(f)
+	if reached || (c.outageReported && !isReplaying && !mayReturn) {
 		return reached, false
 	}
 
@@ -148,12 +149,20 @@ func (r *SessionReader) checkDependency(d wire.OnceSequenceDependency) (reached,
 		w.nextCheckAt = min(s.now+lostSourceRetryDelay, w.waitingSince+onceDependencyTimeout)
 	}
 
-	if isReplaying || s.now-w.waitingSince < onceDependencyTimeout {
+	if isReplaying || mayReturn || s.now-w.waitingSince < onceDependencyTimeout {
 		return false, true
 	}
 
 	s.stats.DependencyTimeouts++
 	return false, false
+}
+
+// mayReturnSoon reports whether f, which may be nil, is unreachable while the source of the current
+// publication has just returned. The links to the other side of a partition reconnect one by one,
+// and a publisher that has changed nodes within that side has not repeated anything.
+func (s *Store) mayReturnSoon(f *sourceFeed) bool {
+	current := s.currentDelivery.sourceFeed
+	return f != nil && !f.node.Up && !f.node.Ended && current != nil && current.node.isRejoiningAt(s.now)
 }
 
 // nextDependencyCheckAt returns when a replay that waits for a predecessor should fetch again.

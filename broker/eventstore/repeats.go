@@ -37,8 +37,9 @@ const (
 type Arrival struct {
 	IsRepeat bool
 	// IsSecondRetry is true for a repeat that has already arrived as a repeat.
-	IsSecondRetry bool
-	overtakenBy   overtakeSerial // 0 unless the publication is late
+	IsSecondRetry     bool
+	originalAgeMillis uint32         // see Store.MarkRepeat
+	overtakenBy       overtakeSerial // 0 unless the publication is late
 }
 
 // IsLate reports whether the publication is new to the worker, although a later one of its sequence
@@ -207,6 +208,7 @@ func (s *Store) RecordArrival(now int64, o *wire.OnceSequencePosition, nodeSlot 
 
 	earlierRangeCount := len(x.overtaken)
 	a, rangeIndex := x.classify(o.N)
+	a.originalAgeMillis = originalAgeOf(o)
 	switch {
 	case a.IsRepeat:
 		s.stats.Repeats++

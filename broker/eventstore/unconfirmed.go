@@ -2,6 +2,7 @@ package eventstore
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"kleeblatt/internal/route/topics"
@@ -20,6 +21,9 @@ const (
 	// repeatMargin covers the events that were still on their way to other nodes at the last
 	// contact.
 	repeatMargin = second
+	// rejoinTime is how long the other links may take to reconnect once one has, because a link
+	// waits up to 5 s between its dials.
+	rejoinTime = 6 * second
 	// maxRepeatAge is well below onceSequenceRetention, so subscribers still recognize a repeat.
 	maxRepeatAge = 3 * minute
 )
@@ -99,7 +103,7 @@ func (s *Store) EarlierSources(now int64, scope string, name, receipt []byte) ([
 func (s *Store) UnconfirmedOf(now int64, earlier []wire.OnceSequenceDependency) (all []Unconfirmed) {
 	for _, d := range earlier {
 		o := s.nodesByID[d.Node]
-		if o == nil || o.Up || o.Left || (o.Ended && o.Witnessed) || d.N == 0 {
+		if o == nil || d.N == 0 || !o.mayHaveOnlyCopies(now) {
 			continue
 		}
 
@@ -112,6 +116,19 @@ func (s *Store) UnconfirmedOf(now int64, earlier []wire.OnceSequenceDependency) 
 	return all
 }
 
+// mayHaveOnlyCopies reports whether the nodes on this side may lack events that n has acknowledged.
+// A node that has just returned may not have reached all of them yet, and may be cut off again.
+func (n *Node) mayHaveOnlyCopies(now int64) bool {
+	if n.Up {
+		return n.isRejoiningAt(now)
+	}
+
+	hasKnownEnd := n.Left || (n.Ended && n.Witnessed)
+	return !hasKnownEnd || n.isRejoiningAt(n.DownSince)
+}
+
+func (n *Node) isRejoiningAt(at int64) bool { return n.ReturnedAt != 0 && at-n.ReturnedAt < rejoinTime }
+
 // RepeatFrom records that the publisher sends its publications from the n-th on again, so that no
 // subscriber waits for their originals.
 func (s *OnceSequence) RepeatFrom(n uint64) {
@@ -121,6 +138,31 @@ func (s *OnceSequence) RepeatFrom(n uint64) {
 		d.N = min(d.N, n) // the wire.OnceSequencePosition.N of publication n-1
 	}
 	s.dependencies = slices.DeleteFunc(s.dependencies, func(d wire.OnceSequenceDependency) bool { return d.N == 0 })
+}
+
+// MarkRepeat adds the milliseconds since its original to a repeated publication. They travel as a
+// last dependency whose N is 0, which orders nothing, also in release 0.13. o is valid until the
+// next call.
+func (s *Store) MarkRepeat(o *wire.OnceSequencePosition, millis uint64) {
+	after := o.After
+	if len(after) == wire.MaxOnceSequenceDependencies {
+		o.Older = max(o.Older, after[0].N)
+		after = after[1:]
+	}
+	o.After = append(append(s.repeatDependencies[:0], after...), wire.OnceSequenceDependency{Number: millis})
+}
+
+// originalAgeOf returns the milliseconds that MarkRepeat has added, or 0.
+func originalAgeOf(o *wire.OnceSequencePosition) uint32 {
+	if n := len(o.After); n > 0 && o.After[n-1].N == 0 {
+		return uint32(min(o.After[n-1].Number, math.MaxUint32))
+	}
+	return 0
+}
+
+// RepeatsEventBefore reports whether the publication repeats one from before the given time.
+func (a Arrival) RepeatsEventBefore(now, at int64) bool {
+	return a.originalAgeMillis != 0 && now-int64(a.originalAgeMillis)*millisecond < at
 }
 
 // SignSession returns a token that proves to any node that its holder has had the session.

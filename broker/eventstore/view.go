@@ -63,9 +63,11 @@ type Node struct {
 	Slot      uint8 // the node's index among this node's peers
 	Up        bool  // the node can be reached through Slot
 	DownSince int64 // when the node became unreachable; meaningful only if it is not Up
-	// ContactAt is when a node that is not Up has last responded, or 0 if only peers have met it.
-	ContactAt int64
-	Started   int64 // when the node started, on the local clock
+	// ContactAt is when the node has last responded before its latest outage, or 0 if only peers have
+	// met it. A return for less than rejoinTime does not end an outage.
+	ContactAt  int64
+	ReturnedAt int64 // when its link has last reconnected, or 0
+	Started    int64 // when the node started, on the local clock
 
 	// Resets counts the times that frames between the two nodes were lost.
 	Resets uint64

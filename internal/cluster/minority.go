@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"kleeblatt/gossip"
@@ -15,17 +16,30 @@ import (
 // That changes nothing about how it serves. It only tells its clients, which move if they can.
 
 const (
-	// maxRejoinTime is how long a minority outlasts its partition while the tables catch up. Until
-	// then, clients that have moved keep serving and calling on this node.
+	// maxRejoinTime is how long a minority outlasts its partition while the other links
+	// reconnect and the tables catch up. Until then, clients that have moved keep serving and
+	// calling on this node.
 	maxRejoinTime = int64(5 * time.Second)
+	// replacedCalleeGrace is how long a callee that has moved may go on serving this node after a link
+	// has returned. It outlasts the minority by the time that the client takes to unregister.
+	replacedCalleeGrace = maxRejoinTime + int64(2*time.Second)
 	// minProbeInterval limits how often a suspect link causes a probe of the others.
 	minProbeInterval = int64(time.Second)
+
+	// A peer that returns within replacedRetention of the last move learns of the replaced sessions.
+	replacedRetention     = int64(5 * time.Minute)
+	maxReplacedSessions   = 1 << 15
+	maxReplacedPerRequest = 1024
+	sessionIDBytes        = 8
 )
 
 type minorityState struct {
 	reach       int   // the number of reached nodes, including this one; 0 outside a minority
 	endsAt      int64 // when the minority ends at the latest; 0 unless its partition has ended
 	nextProbeAt int64
+
+	replacedSessions []byte // the ids of the sessions that this node's clients have recently replaced
+	lastReplacedAt   int64
 }
 
 // updateMinority notifies the workers when minorityState.reach has changed.
@@ -35,7 +49,7 @@ func (c *Cluster) updateMinority(now int64) {
 	switch {
 	case lost > reach:
 		m.endsAt = 0
-	case m.reach == 0 || c.Gossip().Settled() || machine.IsDue(m.endsAt, now):
+	case m.reach == 0 || (lost == 0 && c.Gossip().Settled()) || machine.IsDue(m.endsAt, now):
 		m.endsAt = 0
 		reach = 0
 	case m.endsAt == 0:
@@ -93,18 +107,48 @@ func (c *Cluster) probeIdleLinks() {
 func (c *Cluster) onSessionReplaced(session uint64) {
 	c.directory.MarkReplaced(session)
 
-	body := binary.BigEndian.AppendUint64(nil, session)
+	m := &c.minority
+	if len(m.replacedSessions) == maxReplacedSessions*sessionIDBytes {
+		m.replacedSessions = m.replacedSessions[sessionIDBytes:]
+	}
+	m.replacedSessions = binary.BigEndian.AppendUint64(m.replacedSessions, session)
+	m.lastReplacedAt = c.Now()
+
 	for p := range c.Peers {
 		if p.isRoutable() && !p.silenceState.isSilent() {
-			p.link.Call(wire.RequestSessionReplaced, body, peer.RequestTimeout, func([]byte, error) {})
+			p.sendReplacedSessions(m.replacedSessions[len(m.replacedSessions)-sessionIDBytes:])
 		}
 	}
 }
 
-func (c *Cluster) serveSessionReplaced(_ string, body []byte, respond func([]byte, bool)) {
-	isValid := len(body) == 8
-	if isValid {
-		c.directory.MarkReplaced(binary.BigEndian.Uint64(body))
+// onPeerReturned is called when a link connects. The other links of a minority may take longer, so
+// its callers may not reach the new sessions of its callees yet.
+func (c *Cluster) onPeerReturned(p *Peer) {
+	m := &c.minority
+	if m.reach != 0 {
+		c.tables.KeepReplacedCallees(c.Now() + replacedCalleeGrace)
 	}
-	respond(nil, isValid)
+
+	if c.Now()-m.lastReplacedAt > replacedRetention {
+		m.replacedSessions = nil
+	}
+	p.sendReplacedSessions(m.replacedSessions)
+}
+
+func (p *Peer) sendReplacedSessions(ids []byte) {
+	for body := range slices.Chunk(ids, maxReplacedPerRequest*sessionIDBytes) {
+		p.link.Call(wire.RequestSessionReplaced, body, peer.RequestTimeout, func([]byte, error) {})
+	}
+}
+
+func (c *Cluster) serveSessionReplaced(_ string, body []byte, respond func([]byte, bool)) {
+	if len(body)%sessionIDBytes != 0 {
+		respond(nil, false)
+		return
+	}
+
+	for id := range slices.Chunk(body, sessionIDBytes) {
+		c.directory.MarkReplaced(binary.BigEndian.Uint64(id))
+	}
+	respond(nil, true)
 }

@@ -55,8 +55,15 @@ func (w *Worker) announceMinority(slot uint32) {
 		return
 	}
 
+	// The notice outlasts the partition. With the earlier number, such nodes would accept each other's
+	// clients in a circle.
+	reach := w.core.Peers.Minority
+	if reach != 0 {
+		reach = max(reach, 1+w.core.Peers.Linked.Len())
+	}
+
 	spread := min(time.Duration(w.core.Stats.Sessions)*loginSpacing, maxLoginSpread)
 	event := w.core.EncodeSessionTopicEvent(slot, wamp.MinoritySubscriptionID,
-		uint64(w.core.Peers.Minority), uint64(spread.Milliseconds()), w.broker.SessionToken(slot))
+		uint64(reach), uint64(spread.Milliseconds()), w.broker.SessionToken(slot))
 	w.core.SendBytes(slot, event, true)
 }

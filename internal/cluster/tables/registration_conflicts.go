@@ -170,6 +170,8 @@ func (t *Tables) Tick(now, wall int64, settled bool, out []Effect) []Effect {
 			continue
 		case !settled || t.changesInFlight[v.key] != nil:
 			// The conflict cannot be resolved yet, so it is checked again later.
+		case t.KeepsReplacedCallees(now) && slices.ContainsFunc(t.losingCallees(v.key), isSuperseded):
+			// The same holds while the callee may still be needed.
 		case v.winnerStableSince == 0:
 			v.winnerStableSince = max(now, 1)
 		case now-v.winnerStableSince >= conflictWinnerStableNanos:
@@ -187,6 +189,8 @@ func (t *Tables) Tick(now, wall int64, settled bool, out []Effect) []Effect {
 	}
 	return out
 }
+
+func isSuperseded(c procedures.Callee) bool { return c.Superseded }
 
 // enforceConflictResolution revokes the local callees that have lost a conflict, or puts them on
 // standby if the realm is configured so or if they would not register again.

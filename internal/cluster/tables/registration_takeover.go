@@ -31,6 +31,14 @@ import (
 // (registration_conflicts.go). If the two callees first become visible to each other after a
 // partition, the node of the later callee runs the same steps then.
 
+// KeepReplacedCallees postpones, until a time, the revocation of the local callees that sessions of
+// other nodes take over from. After a partition, the barrier of step 2 may have missed nodes that
+// reach this one, but not yet the new session's.
+func (t *Tables) KeepReplacedCallees(until int64) { t.replacedCalleesKeptUntil = until }
+
+// KeepsReplacedCallees reports whether that applies now.
+func (t *Tables) KeepsReplacedCallees(now int64) bool { return now < t.replacedCalleesKeptUntil }
+
 // inheritedCalleeOrder returns the Callee.Order that a new callee inherits from the callees that it
 // replaces, or 0 if it replaces none. ok is false if other callees block the registration. The
 // rights parameter lists the takeover rights that the new callee would have.

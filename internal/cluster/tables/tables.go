@@ -121,6 +121,8 @@ type Tables struct {
 	// the latest wall-clock time in milliseconds; the creation time of new subscriptions
 	wallClockMillis int64
 
+	replacedCalleesKeptUntil int64 // see KeepReplacedCallees
+
 	remoteClaims        map[tableKey][]remoteClaim // the tentative registrations of other nodes
 	takeoverRights      map[calleeKey][]takeoverRight
 	calleesByOwner      map[ownerTokenKey][]calleeKey // the callees that registered with each x_owner token

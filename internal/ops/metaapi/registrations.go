@@ -47,6 +47,12 @@ func (s *Service) removeCallee(q *route.Query, respond func(route.Response)) {
 // behalf of the session's worker, so that the revocation is applied after the session's earlier
 // changes.
 func (s *Service) removeLocalCallee(q *route.Query, done func(tables.PartialResponse)) {
+	// A takeover names no registration id. The tables revoke its predecessor themselves later.
+	if q.ID == 0 && s.tables.KeepsReplacedCallees(s.cluster.Now()) {
+		done(tables.PartialResponse{})
+		return
+	}
+
 	found := s.tables.HasCallee(q)
 	if found {
 		op := route.Op{

@@ -49,7 +49,7 @@ const (
 	// The response is empty once the receiver has published them and they can survive its crash, or
 	// 1 if it still reaches their node.
 	RequestPublishTestaments RequestKind = 27
-	// RequestSessionReplaced has the ID of a session whose client has left a node that is cut off.
+	// RequestSessionReplaced has the IDs of sessions whose clients have left a node that is cut off.
 	// The response is empty.
 	RequestSessionReplaced RequestKind = 28
 

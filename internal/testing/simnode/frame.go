@@ -47,6 +47,12 @@ func observeStep(
 		f.Owed, f.Optional = w.Owed(in.Bytes)
 		if frame.Parse(in.Bytes) == nil && frame.Flags&wire.FlagOnceSequence != 0 {
 			f.Repeater = frame.From.Session
+
+			// A repeat is withheld from the sessions that began after its original.
+			if after := frame.Once.After; len(after) > 0 && after[len(after)-1].N == 0 {
+				f.Optional += f.Owed
+				f.Owed = 0
+			}
 		}
 		f.IsOrphaned = frame.IsOrphanedTestament()
 		before := w.Stats()

@@ -116,6 +116,14 @@ func TestRepeatsKeepTheOrderAndLoseNothing(t *testing.T) {
 	sub.has("1 2 4 5")
 }
 
+// isolateBriefly cuts a node off, and returns some time after the end of that.
+func (w *resumeWorld) isolateBriefly(node string, recoveryTime time.Duration) {
+	w.Isolated[node] = true
+	w.Advance(5 * time.Second)
+	w.Isolated[node] = false
+	w.Advance(recoveryTime)
+}
+
 func TestOnlyANodeThatMayBeCutOffCausesRepeats(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -127,6 +135,8 @@ func TestOnlyANodeThatMayBeCutOffCausesRepeats(t *testing.T) {
 		{"a graceful stop", func(w *resumeWorld) { w.stop("a") }, 0},
 		{"a crash", func(w *resumeWorld) { w.Kill(w.node("a")); w.Reject(w.node("a")) }, 0},
 		{"a partition that nobody has noticed", func(w *resumeWorld) { w.Isolated["a"] = true }, 1},
+		{"a partition that has just ended", func(w *resumeWorld) { w.isolateBriefly("a", 5*time.Second) }, 1},
+		{"an earlier partition", func(w *resumeWorld) { w.isolateBriefly("a", 15*time.Second) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newResumeWorld(t, 1, "a", "b", "c")
