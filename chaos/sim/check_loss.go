@@ -78,6 +78,10 @@ func (d *deliveryChecker) allDeliveriesResolved() bool {
 		return false
 	}
 
+	if slices.ContainsFunc(d.applications, (*resumingClientApp).mayRepeat) {
+		return false
+	}
+
 	for x := range d.expectedDeliveries {
 		isAwaited := x.subscription.arrivalTimes[x.publication.messageTag] == 0 && x.subscription.endedAt == 0
 		isOwed := isAwaited && d.acceptanceProvenAt(x.publication) != 0
@@ -112,6 +116,10 @@ func (ed expectedDelivery) checkArrivedOrAnnounced() {
 	countIf(&l.counters.KeptOwedArrived, arrived != 0)
 	if arrived != 0 && arrived-ed.publication.sentAt < maxHealthyGapNoticeDelay {
 		return
+	}
+
+	if arrived == 0 {
+		ed.checkRepeated()
 	}
 
 	accepted := d.acceptanceProvenAt(ed.publication)
@@ -315,7 +323,7 @@ func (ed expectedDelivery) deadline(accepted int64) int64 {
 
 		// Find the first wait in this session that was long enough and undisturbed.
 		start := max(c.resumeCompletedAt, accepted)
-		sessionEndedAt := earliestNonZero(c.endStartedAt, c.supersededAt)
+		sessionEndedAt := earliestNonZero(c.leftAt(), c.supersededAt)
 		until := earliestNonZero(sessionEndedAt, earliestNonZero(ed.subscription.endedAt, l.clock()))
 		for from := start; from+maxHealthyGapNoticeDelay <= until; from += int64(time.Second) {
 			end := from + maxGapNoticeDelay

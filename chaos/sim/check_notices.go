@@ -77,7 +77,7 @@ func (a *resumingClientApp) connectedPeriods() (periods []timePeriod) {
 			continue
 		}
 
-		until := earliestNonZero(x.endStartedAt, a.checker.ledger.clock())
+		until := earliestNonZero(x.leftAt(), a.checker.ledger.clock())
 		for _, stall := range x.stallPeriods {
 			if stall.from < until && stall.until+a.checker.ledger.tolerances.messageDelivery > until {
 				until = stall.from // The node may have closed the stalled session at any time after the stall began.
@@ -146,8 +146,8 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonNoStart:
 		return worst == severeFault || graceExpired || a.mayLackStart(n, from)
 	case gapReasonOutOfOrder:
-		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) ||
-			d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
+		return d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from) ||
+			a.mayBeOvertaken(n, from, graceExpired)
 	}
 
 	// No other reason is acceptable, because simulated clients always subscribe again before they
@@ -329,16 +329,5 @@ func (a *resumingClientApp) wasReportedEvicted(k *keptSubscription, p *publicati
 			slices.ContainsFunc(p.attempts, func(t *publishAttempt) bool {
 				return nodeName(t.session.node) == n.Node && t.sentAt <= n.receivedAt
 			})
-	})
-}
-
-// reconnectedDuringPartition reports whether any resuming client opened a session during a
-// partition in the given period. Subscribers may then have been unable to reach the node on which
-// that client published before.
-func (d *deliveryChecker) reconnectedDuringPartition(from, until int64) bool {
-	return slices.ContainsFunc(d.applications, func(a *resumingClientApp) bool {
-		return slices.ContainsFunc(a.connections, func(x *resumingConnection) bool {
-			return x.joinedAt >= from && x.joinedAt <= until && d.wasPartitionedAt(x.joinedAt)
-		})
 	})
 }

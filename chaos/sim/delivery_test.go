@@ -37,6 +37,8 @@ func (j *fakeJournal) givenUpUntil(int, incarnation, int64) int64    { return j.
 func (j *fakeJournal) mayBeCongested(int, int, int64, int64) bool    { return false }
 func (j *fakeJournal) nodeCount() int                                { return j.nodes }
 func (j *fakeJournal) mayHaveBeenCopying(incarnation) bool           { return false }
+func (j *fakeJournal) wereCutOff(int, int, int64, int64) bool        { return false }
+
 func (j *fakeJournal) wereUnlinked(a, b int, from, until int64) bool {
 	return a+b == 1 && j.unlinked.from <= until && j.unlinked.until > max(from, 0)
 }

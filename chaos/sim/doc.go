@@ -65,6 +65,10 @@
 //	                                                  ▲
 //	                                   incidents: the faults by severity, and which node knew which
 //
+// Resumers repeat acknowledged publications when their new node demands that, and two of three leave
+// a minority (resumer_minority.go). check_discards.go accepts out_of_order only for an event that no
+// repeat could have saved.
+//
 // The order of a replay across publishers has scenes of its own (replays.go).
 //
 // At the end of a run, an epilogue repairs all faults before check_loss and check_notices run, so
@@ -103,6 +107,10 @@
 //
 // A crashed node's testaments must reach resuming pages and histories once, also after a second
 // crash or a partition (orphans.go).
+//
+// Users that can move, and others that cannot, reach all nodes during a full, partial, one-way or
+// flapping partition, in which a side may die (minority.go). They must lose no acknowledged event,
+// keep calling each other, and never show as gone after a move (check_minority.go).
 //
 // Subscribers of other libraries that miss events in a partition or behind a stalled peer
 // must be closed afterwards, and all others must stay (lost_events.go).
@@ -160,6 +168,13 @@
 //     peers may lose the events of the second before a crash. While it drains, it may also refuse
 //     calls that have no callee. A crash counts as a failed machine if a node of another cluster
 //     takes the address before any peer's dial has been refused.
+//   - Repeats. out_of_order may replace an event whose publisher cannot repeat it. It may also
+//     replace one that was not due for a repeat, if a fault is severe or faults overlap, the
+//     subscriber's grace period has ended, or the subscriber has reconnected during a partition. An
+//     ordinary subscriber may get a repeat after later events, like a late original.
+//   - Minorities. A side on which a moved user has no session may see it as gone. While a split
+//     flaps or nodes die in it, calls may fail until 12 s after its end. If a whole side restarts,
+//     events may be lost.
 //   - Responses. The rule is not checked for 10 s after a fault, or if a node has counted a
 //     timeout during the scene. No node may count one in a run with no fault or one at a time,
 //     apart from held packets, large events and slow starts.
@@ -205,8 +220,9 @@
 // rolling restarts. With the first, clients reconnect more often. With the second, a client
 // subscribes during the fault, and may get one no_start per subscription and session about a killed
 // node. After a kill, out_of_order may also replace a retried event from before the subscription.
-// With alternating, a once publisher changes its node with each event. Only its events from the
-// other side of a partition, or from a failed machine, may be replaced by out_of_order.
+// With alternating, a once publisher changes its node with each event, and repeats nothing. Only
+// its events from the other side of a partition, or from a failed machine, may be replaced by
+// out_of_order.
 //
 // # Testing the simulator
 //

@@ -37,6 +37,8 @@ type faultLevelTimeline struct {
 	// for a pair, the periods in which both nodes ran without a working link; the last step of a
 	// drain does not count
 	unlinkedPeriods periodSet
+	// those in which the link had no path at either end, not even through a relay
+	pathlessPeriods periodSet
 }
 
 type faultLevelChange struct {
@@ -221,6 +223,9 @@ func (h *healthHistory) recordFaultLevels() {
 			}
 			if h.areUnlinked(i, j) {
 				h.timelineOfPair(i, j).unlinkedPeriods.add(timePeriod{since, w.now})
+			}
+			if h.areUnlinked(i, j) && max(h.lastLinkStates[i][j].lastUpAt, h.lastLinkStates[j][i].lastUpAt) < since {
+				h.timelineOfPair(i, j).pathlessPeriods.add(timePeriod{since, w.now})
 			}
 		}
 	}

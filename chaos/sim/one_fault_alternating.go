@@ -9,12 +9,9 @@ import (
 // as an HTTP backend behind a load balancer does. It has no subscriptions.
 func (r *oneFaultRun) startAlternatingPublisher() {
 	w := r.world
-	c := &resumingClient{
-		randomClients:    r.clients,
-		application:      r.deliveryChecker.newApplication(),
-		leavesSilentNode: true,
-	}
-	c.onceSequenceName = c.application.String()
+	c := r.clients.newResumingClient(r.deliveryChecker)
+	c.leavesSilentNode = true
+	c.neverRepeats = true
 	r.alternatingPublisher = c.application
 	c.connect()
 

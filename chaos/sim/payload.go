@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/binary"
+	"slices"
 	"strconv"
 
 	"kleeblatt/internal/wamp"
@@ -119,4 +120,14 @@ func decodeUint(s wamp.Serializer, b []byte) (n uint64, rest []byte, ok bool) {
 		n = n<<8 | uint64(x)
 	}
 	return n, b[width:], true
+}
+
+// extraOption encodes one entry for the options of a message.
+func extraOption(s wamp.Serializer, key string, value any) codec.Passthrough {
+	_, p := codec.AppendPayload(nil, s, []any{key, value}, nil)
+	parts := codec.EncodedArguments(s, p)
+	if s == wamp.JSON {
+		return codec.Passthrough{N: 1, Raw: slices.Concat(parts[0], []byte(":"), parts[1])}
+	}
+	return codec.Passthrough{N: 1, Raw: slices.Concat(parts...)}
 }

@@ -51,6 +51,17 @@ type strictnessCounters struct {
 	// stayed.
 	ClosedAfterLoss, SparedAfterLoss uint64
 
+	// These count the scenes of the feature minority, their users that have moved, and their
+	// deliveries and calls that had to succeed.
+	MinorityScenes, MinorityMoves, MinorityDeliveries, MinorityCallsRequired uint64
+	// These count the calls that former sessions have served and sent there, and the repeats that
+	// were checked in a history and against a later retained value.
+	CallsServedInMinority, CallsSentInMinority, RepeatsRecordedOnce, RepeatsOfReplacedValues uint64
+
+	// These count the notices out_of_order about publishers that cannot repeat, and those of
+	// subscribers that were behind during a fault.
+	OvertakenWithoutRepeats, OvertakenWhileBehind uint64
+
 	LoadScenes, LoadEvents, LoadBytes uint64 // the scenes of the feature load, and their events
 
 	// These count the scenes of the feature bursts to which all rules applied, the final responses,
@@ -74,6 +85,22 @@ func (c *strictnessCounters) summary(out io.Writer) {
 	if c.SparedAfterLoss > 0 {
 		fmt.Fprintf(out, "other WAMP libraries: %d subscribers closed after a loss, %d spared\n",
 			c.ClosedAfterLoss, c.SparedAfterLoss)
+	}
+
+	if c.MinorityScenes > 0 {
+		fmt.Fprintf(out, "minorities: %d scenes, %d moves, %d deliveries and %d calls required\n",
+			c.MinorityScenes, c.MinorityMoves, c.MinorityDeliveries, c.MinorityCallsRequired)
+		fmt.Fprintf(out, "former sessions: %d calls served, %d sent; repeats: %d in histories, %d of replaced values\n",
+			c.CallsServedInMinority, c.CallsSentInMinority, c.RepeatsRecordedOnce, c.RepeatsOfReplacedValues)
+	}
+
+	if c.OvertakenWithoutRepeats+c.OvertakenWhileBehind > 0 {
+		fmt.Fprintf(
+			out,
+			"out_of_order: %d notices for publishers that cannot repeat, %d for subscribers that were behind\n",
+			c.OvertakenWithoutRepeats,
+			c.OvertakenWhileBehind,
+		)
 	}
 
 	if c.LoadScenes > 0 {

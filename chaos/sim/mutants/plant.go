@@ -70,6 +70,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --with history-order", 200}}
 	case "orphans":
 		return []runSeries{{"--swarm --calm --with orphans", 200}}
+	case "minority":
+		return []runSeries{{"--swarm --calm --with minority", 400}}
 	case "lost-events":
 		return []runSeries{{"--swarm --calm --with lost-events", 200}}
 	case "lone-commits":

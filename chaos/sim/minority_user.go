@@ -1,0 +1,340 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/client/resume"
+	"kleeblatt/internal/testing/simnode"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// A minorityUser is an application of the feature minority. Its resumingClient subscribes,
+// publishes and moves. This file adds what the client restores in each session besides that: a
+// procedure, a membership, a testament and an ordinary subscription.
+
+const (
+	minorityCallTimeout = 3 * time.Second
+	maxUserHandlerTime  = 50 * time.Millisecond
+	testamentPrefix     = "gone."
+)
+
+// userKind is how a user changes its node.
+type userKind string
+
+const (
+	userMoves userKind = "moving"  // it leaves a minority
+	userStays userKind = "staying" // it changes its node only if that ends
+	userRoams userKind = "roaming" // it cannot search either, but its connection breaks
+)
+
+type minorityUser struct {
+	scene  *minorityScene
+	client *resumingClient
+	kind   userKind
+	name   string
+	home   int // its first node
+
+	sessions map[*resumingConnection]*userSession
+	members  resume.Members
+	// plainEvents are the events of its ordinary subscription, in all sessions.
+	plainEvents map[messageTag]bool
+}
+
+// userSession handles the messages of one session that the ledger does not follow.
+type userSession struct {
+	*resumingConnection
+	user             *minorityUser
+	responseHandlers map[uint64]func(*codec.Message) // by request id
+	eventHandlers    map[uint64]func(*codec.Message) // by subscription id
+
+	registrationID uint64
+	runningCount   int // the calls and invocations in flight
+	isRetiring     bool
+	isUnregistered bool
+}
+
+// minorityCall is a call from one user to another, in however many sessions it was tried.
+type minorityCall struct {
+	caller, callee  *minorityUser
+	number          uint32
+	sentAt          int64
+	outcome         string // "" for a result
+	invocationCount int
+}
+
+func (s *minorityScene) addUser(at *site, kind userKind) {
+	u := &minorityUser{
+		scene: s, kind: kind, name: userName(len(s.users)), home: at.index,
+		sessions: map[*resumingConnection]*userSession{}, plainEvents: map[messageTag]bool{},
+	}
+	s.users = append(s.users, u)
+
+	r := s.clients.newResumingClient(s.deliveryChecker)
+	r.leavesSilentNode = true
+	r.leavesMinorities = kind == userMoves
+	r.usesBalancer = s.world.withProbability(0.3)
+	r.user = u
+	if s.usesTokens() {
+		r.token = userToken(u.name)
+	}
+	u.client = r
+
+	r.subscriber.Add(r.application.subscribe(pattern{wamp.Prefix, "log."}))
+	r.currentConnection = r.dial(at.index)
+}
+
+func userToken(name string) string {
+	const expires = startUnixMillis/1000 + int64(2*durationAboveMaxClockSkew/time.Second)
+	return simnode.Token(fmt.Sprintf(`{"sub":%q,"exp":%d}`, name, expires))
+}
+
+func (u *minorityUser) String() string {
+	return fmt.Sprintf("%v (%s, from %s)", u.client.application, u.kind, nodeName(u.home))
+}
+
+func (u *minorityUser) procedure() string { return "service." + u.name }
+
+func (u *minorityUser) startActions() {
+	s := u.scene
+	w := s.world
+	w.repeat(time.Second, func() {
+		if !s.clients.isStopped {
+			u.client.addOncePublication(publication{topic: pickRandom(w.random, minorityLogTopics)})
+		}
+	})
+	w.repeat(500*time.Millisecond, func() {
+		if callee := pickRandom(w.random, s.users); !s.clients.isStopped {
+			u.call(callee)
+		}
+	})
+}
+
+func (u *minorityUser) retain(topic string) *publication {
+	return u.client.addOncePublication(publication{topic: topic, isRetained: true})
+}
+
+// restore is called when a session becomes the client's current one.
+func (u *minorityUser) restore(c *resumingConnection) {
+	x := &userSession{
+		resumingConnection: c, user: u,
+		responseHandlers: map[uint64]func(*codec.Message){}, eventHandlers: map[uint64]func(*codec.Message){},
+	}
+	u.sessions[c] = x
+	c.intercept = x.onMessage
+
+	x.subscribeTo(minorityLogTopics[1], wamp.Exact, x.onPlainEvent)
+	x.subscribeTo(testamentPrefix, wamp.Prefix, x.onTestament)
+	x.registerProcedure()
+	x.addTestament()
+	if u.scene.usesTokens() {
+		x.joinRoom()
+	}
+}
+
+// addRequest returns the id for a request that must succeed.
+func (x *userSession) addRequest(onSuccess func(*codec.Message)) uint64 {
+	id := x.nextRequestID()
+	x.responseHandlers[id] = func(m *codec.Message) {
+		if m.Type == wamp.Error {
+			x.user.scene.world.reportViolation(
+				"a %v of %v fails with %s in session %v",
+				m.RequestType,
+				x.user,
+				m.URI,
+				x,
+			)
+		} else {
+			onSuccess(m)
+		}
+	}
+	return id
+}
+
+// onMessage reports whether it has handled the message.
+func (x *userSession) onMessage(m *codec.Message) bool {
+	switch {
+	case m.Type == wamp.Invocation:
+		x.serve(m)
+	case m.Type == wamp.Interrupt:
+	case m.Type == wamp.Unregistered && m.Request == 0:
+		if !x.isFormer() {
+			x.user.scene.world.reportViolation("%v loses its registration in session %v", x.user, x)
+		}
+	case m.Type == wamp.Event && x.eventHandlers[m.Request] != nil:
+		if !x.isFormer() {
+			x.eventHandlers[m.Request](m)
+		}
+	case m.Type != wamp.Event && x.responseHandlers[m.Request] != nil:
+		x.responseHandlers[m.Request](m)
+		delete(x.responseHandlers, m.Request)
+	default:
+		return false
+	}
+	return true
+}
+
+func (x *userSession) subscribeTo(topic string, match wamp.Match, onEvent func(*codec.Message)) {
+	id := x.addRequest(func(m *codec.Message) { x.eventHandlers[m.ID] = onEvent })
+	x.conn.send(codec.AppendSubscribeWithOptions(nil, x.serializer, id, &codec.SubscribeOptions{Match: match}, topic))
+}
+
+func (x *userSession) onPlainEvent(m *codec.Message) {
+	u := x.user
+	tag, _ := decodeTag(x.serializer, m.Payload)
+	if u.plainEvents[tag] {
+		u.scene.checkPlainDuplicate(x, u.scene.ledger.publicationsByTag[tag])
+	}
+	u.plainEvents[tag] = true
+}
+
+func (x *userSession) onTestament(m *codec.Message) {
+	x.user.scene.checkShownAsGone(x.user, string(m.Options.Topic[len(testamentPrefix):]), "its testament")
+}
+
+func (x *userSession) joinRoom() {
+	u := x.user
+	id := x.addRequest(func(m *codec.Message) {
+		x.eventHandlers[m.ID] = func(m *codec.Message) {
+			changes, _ := u.members.Apply(x.serializer, m.Payload)
+			for _, member := range changes.Left {
+				u.scene.checkShownAsGone(u, member.AuthID, "the room")
+			}
+		}
+	})
+
+	_, state := codec.AppendPayload(nil, x.serializer, []any{codec.Dict{}}, nil)
+	x.conn.send(codec.AppendSubscribePresence(nil, x.serializer, id, roomTopic,
+		codec.EncodedArguments(x.serializer, state)[0], fmt.Sprintf("%016s", u.name), uint64(len(u.sessions)), 0))
+}
+
+// addTestament also withdraws the testaments of the sessions that the user has left in a minority.
+func (x *userSession) addTestament() {
+	id := x.addRequest(func(*codec.Message) {
+		for _, earlier := range x.client.application.connections {
+			if earlier.isFormer() {
+				x.replace(x.user.sessions[earlier])
+			}
+		}
+	})
+	x.sendCall(id, wamp.ProcedureAddTestament, testamentPrefix+x.user.name, []any{}, codec.Dict{})
+}
+
+// replace ignores an ERROR, because a node that has started during the fault cannot verify the token.
+func (x *userSession) replace(former *userSession) {
+	id := x.nextRequestID()
+	x.responseHandlers[id] = func(*codec.Message) {
+		if former.isOpen() {
+			former.sendCall(former.addRequest(func(*codec.Message) {}), wamp.ProcedureFlushTestaments)
+		}
+	}
+	x.sendCall(id, wamp.ProcedureReplace, former.minorityToken)
+}
+
+func (x *userSession) sendCall(id uint64, procedure string, args ...any) {
+	_, p := codec.AppendPayload(nil, x.serializer, args, nil)
+	x.conn.send(codec.AppendCall(nil, x.serializer, id, nil, procedure, p))
+}
+
+func (x *userSession) registerProcedure() {
+	id := x.addRequest(func(m *codec.Message) {
+		x.registrationID = m.ID
+		if x.isRetiring {
+			x.retire()
+		}
+	})
+	options := &codec.RegisterOptions{OwnerToken: fmt.Sprintf("%032x", x.user.name)}
+	x.conn.send(codec.AppendRegister(nil, x.serializer, id, options, x.user.procedure()))
+}
+
+func (x *userSession) serve(m *codec.Message) {
+	s := x.user.scene
+	tag, _ := decodeTag(x.serializer, m.Payload)
+	s.calls[tag.number].invocationCount++
+	countIf(&s.counters.CallsServedInMinority, x.isFormer())
+
+	id := m.Request
+	x.runningCount++
+	s.world.scheduleAfter(s.world.randomDuration(0, maxUserHandlerTime), func() {
+		if x.isOpen() {
+			x.conn.send(codec.AppendYield(nil, x.serializer, id, false, codec.Payload{}))
+		}
+		x.runningCount--
+		x.leaveIfDone()
+	})
+}
+
+// call tries the current session, and then the former ones from the newest.
+func (u *minorityUser) call(callee *minorityUser) {
+	current := u.sessions[u.client.currentConnection]
+	if current == nil || !current.isOpen() {
+		return
+	}
+
+	sessions := []*userSession{current}
+	for _, former := range slices.Backward(u.client.formerConnections) {
+		sessions = append(sessions, u.sessions[former])
+	}
+
+	s := u.scene
+	c := &minorityCall{caller: u, callee: callee, number: uint32(len(s.calls)), sentAt: s.world.now}
+	s.calls = append(s.calls, c)
+	c.trySessions(sessions, len(sessions) > 1)
+}
+
+func (c *minorityCall) trySessions(sessions []*userSession, hasFallback bool) {
+	i := slices.IndexFunc(sessions, func(x *userSession) bool { return x.isOpen() && !x.isRetiring })
+	if i < 0 {
+		return
+	}
+
+	x := sessions[i]
+	id := x.nextRequestID()
+	c.outcome = fmt.Sprintf("no response in session %v", x)
+	x.runningCount++
+	x.responseHandlers[id] = func(m *codec.Message) {
+		c.outcome = ""
+		if m.Type == wamp.Error {
+			c.outcome = fmt.Sprintf("%s in session %v at %v", m.URI, x, timeSinceRunStart(x.now()))
+		}
+		if m.Type == wamp.Error && string(m.URI) == wamp.ErrNoSuchProcedure {
+			c.trySessions(sessions[i+1:], hasFallback)
+		}
+
+		countIf(&x.user.scene.counters.CallsSentInMinority, m.Type == wamp.Result && x.isFormer())
+		x.runningCount--
+		x.leaveIfDone()
+	}
+
+	remaining := minorityCallTimeout - time.Duration(x.now()-c.sentAt)
+	options := &codec.CallOptions{TimeoutMillis: uint64(max(remaining.Milliseconds(), 1))}
+	if hasFallback {
+		options.ExtraOptions = extraOption(x.serializer, wamp.OptionFallback, true)
+	}
+	x.conn.send(codec.AppendCall(nil, x.serializer, id, options, c.callee.procedure(),
+		encodeTagPayload(x.serializer, messageTag{number: c.number}, 0)))
+}
+
+// retire unregisters, and ends the session when its calls and invocations have finished.
+func (x *userSession) retire() {
+	x.isRetiring = true
+	if x.registrationID == 0 {
+		return // until REGISTERED
+	}
+
+	// The registration may have been revoked, so an ERROR counts too.
+	id := x.nextRequestID()
+	x.responseHandlers[id] = func(*codec.Message) {
+		x.isUnregistered = true
+		x.leaveIfDone()
+	}
+	x.conn.send(codec.AppendUnregister(nil, x.serializer, id, x.registrationID))
+}
+
+func (x *userSession) leaveIfDone() {
+	if x.isUnregistered && x.runningCount == 0 && x.isOpen() {
+		x.sendGoodbye()
+	}
+}
