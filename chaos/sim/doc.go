@@ -67,7 +67,7 @@
 //
 // Resumers repeat acknowledged publications when their new node demands that, and two of three leave
 // a minority (resumer_minority.go). check_discards.go accepts out_of_order only for an event that no
-// repeat could have saved.
+// repeat could have saved. Without --swarm, one of four repeats nothing, so that the notice occurs.
 //
 // The order of a replay across publishers has scenes of its own (replays.go).
 //

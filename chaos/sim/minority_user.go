@@ -135,16 +135,16 @@ func (u *minorityUser) restore(c *resumingConnection) {
 }
 
 // addRequest returns the id for a request that must succeed.
-func (x *userSession) addRequest(onSuccess func(*codec.Message)) uint64 {
-	id := x.nextRequestID()
-	x.responseHandlers[id] = func(m *codec.Message) {
+func (us *userSession) addRequest(onSuccess func(*codec.Message)) uint64 {
+	id := us.nextRequestID()
+	us.responseHandlers[id] = func(m *codec.Message) {
 		if m.Type == wamp.Error {
-			x.user.scene.world.reportViolation(
+			us.user.scene.world.reportViolation(
 				"a %v of %v fails with %s in session %v",
 				m.RequestType,
-				x.user,
+				us.user,
 				m.URI,
-				x,
+				us,
 			)
 		} else {
 			onSuccess(m)
@@ -154,115 +154,115 @@ func (x *userSession) addRequest(onSuccess func(*codec.Message)) uint64 {
 }
 
 // onMessage reports whether it has handled the message.
-func (x *userSession) onMessage(m *codec.Message) bool {
+func (us *userSession) onMessage(m *codec.Message) bool {
 	switch {
 	case m.Type == wamp.Invocation:
-		x.serve(m)
+		us.serve(m)
 	case m.Type == wamp.Interrupt:
 	case m.Type == wamp.Unregistered && m.Request == 0:
-		if !x.isFormer() {
-			x.user.scene.world.reportViolation("%v loses its registration in session %v", x.user, x)
+		if !us.isFormer() {
+			us.user.scene.world.reportViolation("%v loses its registration in session %v", us.user, us)
 		}
-	case m.Type == wamp.Event && x.eventHandlers[m.Request] != nil:
-		if !x.isFormer() {
-			x.eventHandlers[m.Request](m)
+	case m.Type == wamp.Event && us.eventHandlers[m.Request] != nil:
+		if !us.isFormer() {
+			us.eventHandlers[m.Request](m)
 		}
-	case m.Type != wamp.Event && x.responseHandlers[m.Request] != nil:
-		x.responseHandlers[m.Request](m)
-		delete(x.responseHandlers, m.Request)
+	case m.Type != wamp.Event && us.responseHandlers[m.Request] != nil:
+		us.responseHandlers[m.Request](m)
+		delete(us.responseHandlers, m.Request)
 	default:
 		return false
 	}
 	return true
 }
 
-func (x *userSession) subscribeTo(topic string, match wamp.Match, onEvent func(*codec.Message)) {
-	id := x.addRequest(func(m *codec.Message) { x.eventHandlers[m.ID] = onEvent })
-	x.conn.send(codec.AppendSubscribeWithOptions(nil, x.serializer, id, &codec.SubscribeOptions{Match: match}, topic))
+func (us *userSession) subscribeTo(topic string, match wamp.Match, onEvent func(*codec.Message)) {
+	id := us.addRequest(func(m *codec.Message) { us.eventHandlers[m.ID] = onEvent })
+	us.conn.send(codec.AppendSubscribeWithOptions(nil, us.serializer, id, &codec.SubscribeOptions{Match: match}, topic))
 }
 
-func (x *userSession) onPlainEvent(m *codec.Message) {
-	u := x.user
-	tag, _ := decodeTag(x.serializer, m.Payload)
+func (us *userSession) onPlainEvent(m *codec.Message) {
+	u := us.user
+	tag, _ := decodeTag(us.serializer, m.Payload)
 	if u.plainEvents[tag] {
-		u.scene.checkPlainDuplicate(x, u.scene.ledger.publicationsByTag[tag])
+		u.scene.checkPlainDuplicate(us, u.scene.ledger.publicationsByTag[tag])
 	}
 	u.plainEvents[tag] = true
 }
 
-func (x *userSession) onTestament(m *codec.Message) {
-	x.user.scene.checkShownAsGone(x.user, string(m.Options.Topic[len(testamentPrefix):]), "its testament")
+func (us *userSession) onTestament(m *codec.Message) {
+	us.user.scene.checkShownAsGone(us.user, string(m.Options.Topic[len(testamentPrefix):]), "its testament")
 }
 
-func (x *userSession) joinRoom() {
-	u := x.user
-	id := x.addRequest(func(m *codec.Message) {
-		x.eventHandlers[m.ID] = func(m *codec.Message) {
-			changes, _ := u.members.Apply(x.serializer, m.Payload)
+func (us *userSession) joinRoom() {
+	u := us.user
+	id := us.addRequest(func(m *codec.Message) {
+		us.eventHandlers[m.ID] = func(m *codec.Message) {
+			changes, _ := u.members.Apply(us.serializer, m.Payload)
 			for _, member := range changes.Left {
 				u.scene.checkShownAsGone(u, member.AuthID, "the room")
 			}
 		}
 	})
 
-	_, state := codec.AppendPayload(nil, x.serializer, []any{codec.Dict{}}, nil)
-	x.conn.send(codec.AppendSubscribePresence(nil, x.serializer, id, roomTopic,
-		codec.EncodedArguments(x.serializer, state)[0], fmt.Sprintf("%016s", u.name), uint64(len(u.sessions)), 0))
+	_, state := codec.AppendPayload(nil, us.serializer, []any{codec.Dict{}}, nil)
+	us.conn.send(codec.AppendSubscribePresence(nil, us.serializer, id, roomTopic,
+		codec.EncodedArguments(us.serializer, state)[0], fmt.Sprintf("%016s", u.name), uint64(len(u.sessions)), 0))
 }
 
 // addTestament also withdraws the testaments of the sessions that the user has left in a minority.
-func (x *userSession) addTestament() {
-	id := x.addRequest(func(*codec.Message) {
-		for _, earlier := range x.client.application.connections {
+func (us *userSession) addTestament() {
+	id := us.addRequest(func(*codec.Message) {
+		for _, earlier := range us.client.application.connections {
 			if earlier.isFormer() {
-				x.replace(x.user.sessions[earlier])
+				us.replace(us.user.sessions[earlier])
 			}
 		}
 	})
-	x.sendCall(id, wamp.ProcedureAddTestament, testamentPrefix+x.user.name, []any{}, codec.Dict{})
+	us.sendCall(id, wamp.ProcedureAddTestament, testamentPrefix+us.user.name, []any{}, codec.Dict{})
 }
 
 // replace ignores an ERROR, because a node that has started during the fault cannot verify the token.
-func (x *userSession) replace(former *userSession) {
-	id := x.nextRequestID()
-	x.responseHandlers[id] = func(*codec.Message) {
+func (us *userSession) replace(former *userSession) {
+	id := us.nextRequestID()
+	us.responseHandlers[id] = func(*codec.Message) {
 		if former.isOpen() {
 			former.sendCall(former.addRequest(func(*codec.Message) {}), wamp.ProcedureFlushTestaments)
 		}
 	}
-	x.sendCall(id, wamp.ProcedureReplace, former.minorityToken)
+	us.sendCall(id, wamp.ProcedureReplace, former.minorityToken)
 }
 
-func (x *userSession) sendCall(id uint64, procedure string, args ...any) {
-	_, p := codec.AppendPayload(nil, x.serializer, args, nil)
-	x.conn.send(codec.AppendCall(nil, x.serializer, id, nil, procedure, p))
+func (us *userSession) sendCall(id uint64, procedure string, args ...any) {
+	_, p := codec.AppendPayload(nil, us.serializer, args, nil)
+	us.conn.send(codec.AppendCall(nil, us.serializer, id, nil, procedure, p))
 }
 
-func (x *userSession) registerProcedure() {
-	id := x.addRequest(func(m *codec.Message) {
-		x.registrationID = m.ID
-		if x.isRetiring {
-			x.retire()
+func (us *userSession) registerProcedure() {
+	id := us.addRequest(func(m *codec.Message) {
+		us.registrationID = m.ID
+		if us.isRetiring {
+			us.retire()
 		}
 	})
-	options := &codec.RegisterOptions{OwnerToken: fmt.Sprintf("%032x", x.user.name)}
-	x.conn.send(codec.AppendRegister(nil, x.serializer, id, options, x.user.procedure()))
+	options := &codec.RegisterOptions{OwnerToken: fmt.Sprintf("%032x", us.user.name)}
+	us.conn.send(codec.AppendRegister(nil, us.serializer, id, options, us.user.procedure()))
 }
 
-func (x *userSession) serve(m *codec.Message) {
-	s := x.user.scene
-	tag, _ := decodeTag(x.serializer, m.Payload)
+func (us *userSession) serve(m *codec.Message) {
+	s := us.user.scene
+	tag, _ := decodeTag(us.serializer, m.Payload)
 	s.calls[tag.number].invocationCount++
-	countIf(&s.counters.CallsServedInMinority, x.isFormer())
+	countIf(&s.counters.CallsServedInMinority, us.isFormer())
 
 	id := m.Request
-	x.runningCount++
+	us.runningCount++
 	s.world.scheduleAfter(s.world.randomDuration(0, maxUserHandlerTime), func() {
-		if x.isOpen() {
-			x.conn.send(codec.AppendYield(nil, x.serializer, id, false, codec.Payload{}))
+		if us.isOpen() {
+			us.conn.send(codec.AppendYield(nil, us.serializer, id, false, codec.Payload{}))
 		}
-		x.runningCount--
-		x.leaveIfDone()
+		us.runningCount--
+		us.leaveIfDone()
 	})
 }
 
@@ -318,23 +318,23 @@ func (c *minorityCall) trySessions(sessions []*userSession, hasFallback bool) {
 }
 
 // retire unregisters, and ends the session when its calls and invocations have finished.
-func (x *userSession) retire() {
-	x.isRetiring = true
-	if x.registrationID == 0 {
+func (us *userSession) retire() {
+	us.isRetiring = true
+	if us.registrationID == 0 {
 		return // until REGISTERED
 	}
 
 	// The registration may have been revoked, so an ERROR counts too.
-	id := x.nextRequestID()
-	x.responseHandlers[id] = func(*codec.Message) {
-		x.isUnregistered = true
-		x.leaveIfDone()
+	id := us.nextRequestID()
+	us.responseHandlers[id] = func(*codec.Message) {
+		us.isUnregistered = true
+		us.leaveIfDone()
 	}
-	x.conn.send(codec.AppendUnregister(nil, x.serializer, id, x.registrationID))
+	us.conn.send(codec.AppendUnregister(nil, us.serializer, id, us.registrationID))
 }
 
-func (x *userSession) leaveIfDone() {
-	if x.isUnregistered && x.runningCount == 0 && x.isOpen() {
-		x.sendGoodbye()
+func (us *userSession) leaveIfDone() {
+	if us.isUnregistered && us.runningCount == 0 && us.isOpen() {
+		us.sendGoodbye()
 	}
 }

@@ -33,6 +33,7 @@ type clientBehavior struct {
 	maxSeriesLength  int           // the most small publications in quick succession
 	maxStall         time.Duration // the longest time for which a client stops reading
 	hasShortAbsences bool
+	allRepeat        bool          // otherwise one of four forgets its acknowledged publications
 	unreadShare      float64       // the share of x_once publications that go to a topic without subscribers
 	latency          time.Duration // the longest extra delay between a client and its node
 	breakProbability float64       // the share of connections that break after one of their first messages

@@ -16,8 +16,8 @@ var minorityMutants = []mutant{
 	},
 	{
 		"chaos/sim/minority_user.go",
-		"\t\tif x.isOpen() {\n\t\t\tx.conn.send(codec.AppendYield(",
-		"\t\tif x.isOpen() && !x.isFormer() {\n\t\t\tx.conn.send(codec.AppendYield(",
+		"\t\tif us.isOpen() {\n\t\t\tus.conn.send(codec.AppendYield(",
+		"\t\tif us.isOpen() && !us.isFormer() {\n\t\t\tus.conn.send(codec.AppendYield(",
 		"minority: a callee that has moved stops serving its old node",
 	},
 	{
