@@ -78,7 +78,8 @@ func (s *Store) CheckEndsAt(now int64, c *PeerCheck) (at int64) {
 		}
 	}
 
-	if at = min(at, c.deadline); at <= now {
+	at = min(at, c.deadline)
+	if at <= now {
 		return 0
 	}
 	return at
