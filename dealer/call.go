@@ -216,6 +216,9 @@ func (d *Dealer) routeCall(c *inflight.Call, f *wire.Frame, r *procedures.Regist
 			}
 		}
 
+		if d.core.Peers.Minority != 0 && c.Key == 0 {
+			callee = d.reachableSessionOf(callee, r, f)
+		}
 		if c.HasFallback && callee.Node != 0 && !d.core.Peers.Linked.Has(callee.Node) {
 			f.Tried = append(f.Tried, callee.Session)
 			continue

@@ -218,9 +218,20 @@ func (s *minorityScene) checkShownAsGone(observer *minorityUser, name, source st
 	isOnThatSide := slices.ContainsFunc(u.client.application.connections, func(x *resumingConnection) bool {
 		return s.groupOf(x.node) == side
 	})
-	if u.hasMoved() && !u.hasLostSession() && isOnThatSide {
+	if u.hasMoved() && !u.hasLostSession() && isOnThatSide && !s.wasGivenUpByThirdSide(u) {
 		s.world.reportViolation("%v has moved, but %v learns from %s that it is gone", u, observer, source)
 	}
+}
+
+// wasGivenUpByThirdSide reports whether a side that could not know of a user's move has declared the
+// user's first node gone. The other sides get its testament after the partition.
+func (s *minorityScene) wasGivenUpByThirdSide(u *minorityUser) bool {
+	next := u.client.application.connections[1]
+	return slices.ContainsFunc(s.world.sites, func(x *site) bool {
+		side := s.groupOf(x.index)
+		isThirdSide := side != s.groupOf(u.home) && side != s.groupOf(next.node)
+		return len(s.groups) > 2 && isThirdSide && s.declaredGone(x.index, u.home, s.beganAt, s.splitEndsAt)
+	})
 }
 
 // checkPlainDuplicate is called when an ordinary subscriber gets an event that it has had before. A

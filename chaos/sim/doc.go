@@ -172,9 +172,9 @@
 //     replace one that was not due for a repeat, if a fault is severe or faults overlap, the
 //     subscriber's grace period has ended, or the subscriber has reconnected during a partition. An
 //     ordinary subscriber may get a repeat after later events, like a late original.
-//   - Minorities. A side on which a moved user has no session may see it as gone. While a split
-//     flaps or nodes die in it, calls may fail until 12 s after its end. If a whole side restarts,
-//     events may be lost.
+//   - Minorities. A side on which a moved user has no session may see it as gone, and publish its
+//     testament for all sides. While a split flaps or nodes die in it, calls may fail until 12 s
+//     after its end. If a whole side restarts, events may be lost.
 //   - Responses. The rule is not checked for 10 s after a fault, or if a node has counted a
 //     timeout during the scene. No node may count one in a run with no fault or one at a time,
 //     apart from held packets, large events and slow starts.

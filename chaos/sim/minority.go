@@ -51,6 +51,7 @@ type minorityScene struct {
 	// groups are the sides of the fault. The first is a smallest one, and the last a largest one.
 	groups              [][]*site
 	beganAt, repairedAt int64
+	splitEndsAt         int64 // of the latest partition
 
 	users           []*minorityUser
 	calls           []*minorityCall
@@ -220,6 +221,7 @@ func (s *minorityScene) partition(d time.Duration) {
 	w := s.world
 	f := &w.faultInjector
 	hub := s.groups[len(s.groups)-1][0]
+	s.splitEndsAt = w.now + int64(d)
 	isOutbound := w.withProbability(0.5)
 
 	for i, a := range s.groups {
