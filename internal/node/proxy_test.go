@@ -1,10 +1,7 @@
 package node
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"path/filepath"
 	"slices"
@@ -77,7 +74,7 @@ func runOverPairNet(
 	words ...string,
 ) (nodes []*Node, proxies *faultproxy.Network) {
 	t.Helper()
-	proxies = faultproxy.New(readDialer)
+	proxies = faultproxy.New(faultproxy.ReadLinkDialer)
 	t.Cleanup(proxies.Close)
 	for i := range count {
 		name := fmt.Sprint("n", i+1)
@@ -98,17 +95,6 @@ func runOverPairNet(
 	}
 	settle(t, nodes...)
 	return nodes, proxies
-}
-
-// readDialer returns the name of a node from the hello of its link connection.
-func readDialer(r io.Reader) (string, error) {
-	var size uint32
-	binary.Read(r, binary.BigEndian, &size) // after an error, the hello is empty
-	hello, _ := io.ReadAll(io.LimitReader(r, int64(size)))
-	if dialer, _, ok := link.ParseHello(hello); ok {
-		return dialer, nil
-	}
-	return "", errors.New("not a hello")
 }
 
 // fromTo selects the traffic from one node to another.

@@ -69,7 +69,5 @@
 //
 // A client that reads a topic with last during an outage gets an incomplete past. All its kept
 // handlers of that topic may then get unreachable, and out_of_order for a late or retried once
-// event. An ordinary handler can get a late event after a newer one of that past. An outage can
-// also outlast the wait for a publisher's previous node, so that out_of_order replaces a missing
-// event from there.
+// event. An ordinary handler can get a late event after a newer one of that past.
 package clientcheck

@@ -50,7 +50,7 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 			if h.has(p) {
 				return hasIncompletePast && p.firstConnection != p.lastConnection
 			}
-			return hasIncompletePast || c.wasOvertakenInOutage(p)
+			return hasIncompletePast
 		})
 	}
 	return false
@@ -74,15 +74,5 @@ func (c *Checker) sharesIncompletePast(h *handler) bool {
 		read := period{other.issuedAt, cmp.Or(other.repliedAt, never)}
 		return other.client == h.client && other.option("last") != nil && other.topic() == h.topic() &&
 			slices.ContainsFunc(c.outages, read.overlaps)
-	})
-}
-
-// wasOvertakenInOutage reports whether the publisher of p has continued on another connection
-// during an outage. A subscriber then waits for p only for a limited time. See "Wait for a
-// publisher's previous node" in docs/reference/limits.md.
-func (c *Checker) wasOvertakenInOutage(p *publication) bool {
-	return p.firstConnection != 0 && slices.ContainsFunc(p.client.publications, func(later *publication) bool {
-		return later.issuedAt > p.issuedAt && later.lastConnection > p.lastConnection &&
-			slices.ContainsFunc(c.outages, later.inFlight().overlaps)
 	})
 }

@@ -38,6 +38,8 @@
 //   - Healthy nodes, and a rolling restart: none.
 //   - A killed node: crashed. Subscriptions that are confirmed after the fault began may also get
 //     no_start, and unreachable before the result of last.
-//   - A stopped process or stalled links, for 1 to 4 s: the same, without crashed.
+//   - A stopped process for 1 to 4 s, or a partition for 2 to 8 s: the same, without crashed. A
+//     partition separates two nodes, or cuts one off in one or both directions, so that its
+//     clients move.
 //   - Replay buffers of 2 KiB: evicted.
 package clientsuite

@@ -45,6 +45,9 @@ type lineConnection struct {
 	subscriptions map[any]string  // the topics, by subscription id
 	hadGoodbye    bool
 	isDraining    bool
+	// isSearching is set until the WELCOME of a connection that looks for a better-connected node.
+	isSearching bool
+	isFormer    bool // the client has moved on, and only serves and makes calls here
 }
 
 // A trapTarget describes a message that a client sends. A trap waits for that message, or for the
@@ -158,12 +161,16 @@ func (l *line) observe(e transcriptEntry) {
 		l.isRecovering = true
 		l.setTrap()
 	case e.kind == directionSends && m.typeName() == "HELLO":
+		reachAbove, _ := dictOf(m.at(2))[wamp.DetailReachAbove].(float64)
 		l.connections[e.connNumber] = &lineConnection{
+			isSearching:   reachAbove > 0,
 			clientName:    l.clientName,
 			requests:      map[any]message{},
 			subscriptions: map[any]string{},
 		}
 	case c == nil:
+	case c.isSearching:
+		l.observeSearch(c, e)
 	case e.kind == directionReceives && m.typeName() == "WELCOME": // a stopped node responds long after the HELLO
 		l.run.checker.SessionChanged(c.clientName)
 		c.observe(e.kind, m)
@@ -205,6 +212,21 @@ func (l *line) observe(e transcriptEntry) {
 		c.observe(e.kind, m)
 	default:
 		c.observe(e.kind, m)
+	}
+}
+
+// observeSearch handles an entry of a connection that looks for a better-connected node. If it
+// finds one, the client continues there as after a loss. A refusal changes nothing.
+func (l *line) observeSearch(c *lineConnection, e transcriptEntry) {
+	switch {
+	case e.kind == "disconnects":
+		delete(l.connections, e.connNumber)
+	case e.kind == directionReceives && message(e.values).typeName() == "WELCOME":
+		for _, other := range l.connections {
+			other.isFormer = !other.isSearching
+		}
+		c.isSearching = false
+		l.run.checker.Interrupted(c.clientName)
 	}
 }
 
@@ -289,7 +311,7 @@ func (r removalTimes) hasRecent(topic string, now time.Duration) bool {
 // hasSubscription reports whether an open session has the subscription with this id.
 func (l *line) hasSubscription(id any) bool {
 	for _, c := range l.connections {
-		if _, ok := c.subscriptions[id]; ok && !c.hadGoodbye {
+		if _, ok := c.subscriptions[id]; ok && !c.hadGoodbye && !c.isFormer {
 			return true
 		}
 	}

@@ -47,6 +47,8 @@ type scene struct {
 	notices    clientcheck.Notices
 }
 
+var noticesOfAStall = clientcheck.Notices{AfterFault: []string{"no_start"}}
+
 // The notices follow the table of faults in docs/build/recovery.md.
 var scenes = []scene{
 	{name: "healthy nodes"},
@@ -56,12 +58,10 @@ var scenes = []scene{
 		fault:   (*stage).killOne,
 		notices: clientcheck.Notices{Always: []string{"crashed"}, AfterFault: []string{"no_start"}},
 	},
-	{
-		name:    "stopped process",
-		fault:   (*stage).suspendOne,
-		notices: clientcheck.Notices{AfterFault: []string{"no_start"}},
-	},
-	{name: "stalled links", fault: (*stage).stallLinks, notices: clientcheck.Notices{AfterFault: []string{"no_start"}}},
+	{name: "stopped process", fault: (*stage).suspendOne, notices: noticesOfAStall},
+	{name: "partial partition", fault: (*stage).separateTwo, notices: noticesOfAStall},
+	{name: "cut-off node", fault: (*stage).cutOffOne, notices: noticesOfAStall},
+	{name: "one-way partition", fault: (*stage).cutOffOneDirection, notices: noticesOfAStall},
 	{name: "small buffers", bufferSize: "16KiB", notices: clientcheck.Notices{Always: []string{"evicted"}}},
 }
 
@@ -85,8 +85,8 @@ type stage struct {
 
 // A linkPort is the proxy that a node's peers dial.
 type linkPort struct {
-	address, target string
-	listener        net.Listener
+	name, address, target string
+	listener              net.Listener
 }
 
 func newStage(batch uint64, timeout time.Duration, announce func(string)) *stage {
@@ -139,7 +139,7 @@ func (s *stage) start(ctx context.Context, launcher *clusterLauncher) (err error
 func (s *stage) connectNodes(ctx context.Context, cluster *systems.Cluster) error {
 	s.closeLinks() // of an earlier attempt
 	delaying, stopDelays := context.WithCancel(context.Background())
-	s.links = faultproxy.New(nil)
+	s.links = faultproxy.New(faultproxy.ReadLinkDialer)
 	s.closeLinks = func() {
 		stopDelays()
 		s.links.Close()
@@ -157,7 +157,11 @@ func (s *stage) connectNodes(ctx context.Context, cluster *systems.Cluster) erro
 			go delay.Serve(delaying)
 			target = delay.Addr(0)
 		}
-		s.linkPorts[node] = linkPort{address: cluster.Fill(node, "{host}:{link}"), target: target}
+		s.linkPorts[node] = linkPort{
+			name:    cluster.Fill(node, "n{i}"),
+			address: cluster.Fill(node, "{host}:{link}"),
+			target:  target,
+		}
 		if err := s.openLinkPort(node); err != nil {
 			return err
 		}
@@ -169,7 +173,7 @@ func (s *stage) openLinkPort(node int) (err error) {
 	port := &s.linkPorts[node]
 	port.listener, err = net.Listen("tcp", port.address)
 	if err == nil {
-		s.links.Add(port.listener, fmt.Sprint(node), port.target)
+		s.links.Add(port.listener, port.name, port.target)
 	}
 	return err
 }
@@ -256,11 +260,29 @@ func (s *stage) suspendOne(ctx context.Context) error {
 	})
 }
 
-func (s *stage) stallLinks(ctx context.Context) error {
-	return s.outage(ctx, func(spared int) error {
-		// The proxies know only the node that has accepted a link.
-		name := fmt.Sprint(spared)
-		lift := s.links.Stall(func(p faultproxy.Path) bool { return p.From != name && p.To != name })
+// separateTwo stalls the link between two nodes, which the third then relays.
+func (s *stage) separateTwo(ctx context.Context) error {
+	return s.partition(ctx, func(p faultproxy.Path, third string) bool { return p.From != third && p.To != third })
+}
+
+func (s *stage) cutOffOne(ctx context.Context) error {
+	return s.partition(ctx, func(p faultproxy.Path, node string) bool { return p.From == node || p.To == node })
+}
+
+// cutOffOneDirection stalls either what a node sends, or what it receives.
+func (s *stage) cutOffOneDirection(ctx context.Context) error {
+	isOutgoing := pick(s.random, false, true)
+	return s.partition(ctx, func(p faultproxy.Path, node string) bool {
+		return (isOutgoing && p.From == node) || (!isOutgoing && p.To == node)
+	})
+}
+
+// partition stalls some paths for 2 to 8 s. Clients start to leave a cut-off node after about 2 s,
+// so some partitions end during their move.
+func (s *stage) partition(ctx context.Context, stalls func(p faultproxy.Path, node string) bool) error {
+	return s.outage(ctx, func(node int) error {
+		lift := s.links.Stall(func(p faultproxy.Path) bool { return stalls(p, s.linkPorts[node].name) })
+		s.pause(ctx)
 		s.pause(ctx)
 		lift()
 		return nil

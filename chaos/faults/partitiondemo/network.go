@@ -1,10 +1,7 @@
 package main
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"sync"
@@ -13,7 +10,6 @@ import (
 	"kleeblatt/internal/base/portblock"
 	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/testing/task"
-	"kleeblatt/transport/link"
 )
 
 // The first minoritySize nodes form one side of the partition.
@@ -38,7 +34,7 @@ type network struct {
 }
 
 func newNetwork() *network {
-	return &network{links: faultproxy.New(readDialer), gossip: faultproxy.New(nil)}
+	return &network{links: faultproxy.New(faultproxy.ReadLinkDialer), gossip: faultproxy.New(nil)}
 }
 
 // listen starts all proxies.
@@ -112,17 +108,6 @@ func (n *network) forwardDatagrams(to int) {
 		}
 		n.datagrams[from].WriteTo(buffer[:size], target) // gossip tolerates a loss
 	}
-}
-
-// readDialer returns the name of a node from the hello of its link connection.
-func readDialer(r io.Reader) (string, error) {
-	var size uint32
-	binary.Read(r, binary.BigEndian, &size) // after an error, the hello is empty
-	hello, _ := io.ReadAll(io.LimitReader(r, int64(min(size, 64<<10))))
-	if dialer, _, ok := link.ParseHello(hello); ok {
-		return dialer, nil
-	}
-	return "", errors.New("the connection does not begin with a hello")
 }
 
 // cut starts the partition. Healing resets the stalled connections, so the proxies deliver nothing
