@@ -503,6 +503,12 @@ func (d *Dealer) onErrorFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 
+	// A callee can pass on the error of a call of its own. The caller would take that for the
+	// router's, and run the call again on its other session.
+	if c.HasFallback && string(f.URI) == wamp.ErrNoSuchProcedure {
+		f.URI = wamp.UnsafeBytes(wamp.ErrRuntime)
+	}
+
 	slot := uint32(c.Caller)
 	request := c.Request
 	uri, text, isFailure := d.describeCalleeError(c, f)
