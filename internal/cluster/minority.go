@@ -87,9 +87,10 @@ func (c *Cluster) countReachedAndLost() (reached, lost int) {
 	return reached, lost
 }
 
-// probeIdleLinks is called when a link becomes suspect. The other links may have failed too, which
-// an idle one would notice up to two seconds later.
-func (c *Cluster) probeIdleLinks() {
+// probeIdleLinks is called when the link to a peer becomes suspect. This node's other links may have
+// failed too, or those of the other nodes to that peer. An idle link would notice that up to two
+// seconds later.
+func (c *Cluster) probeIdleLinks(suspect string) {
 	if c.Now() < c.minority.nextProbeAt {
 		return
 	}
@@ -97,9 +98,16 @@ func (c *Cluster) probeIdleLinks() {
 	c.minority.nextProbeAt = c.Now() + minProbeInterval
 	for p := range c.Peers {
 		if p.state == gossip.Reachable {
-			p.link.Call(wire.RequestPing, nil, peer.RequestTimeout, func([]byte, error) {})
+			p.link.Call(wire.RequestProbePeer, []byte(suspect), peer.RequestTimeout, func([]byte, error) {})
 		}
 	}
+}
+
+func (c *Cluster) serveProbePeer(_ string, body []byte, respond func([]byte, bool)) {
+	if p := c.peers.get(string(body)); p != nil && p.state == gossip.Reachable {
+		p.link.Call(wire.RequestPing, nil, peer.RequestTimeout, func([]byte, error) {})
+	}
+	respond(nil, true)
 }
 
 // onSessionReplaced handles route.OpSessionReplaced. Every node that holds the session's testaments

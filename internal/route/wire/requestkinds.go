@@ -52,6 +52,9 @@ const (
 	// RequestSessionReplaced has the IDs of sessions whose clients have left a node that is cut off.
 	// The response is empty.
 	RequestSessionReplaced RequestKind = 28
+	// RequestProbePeer has the name of a node that has stopped responding to the sender. The receiver
+	// tests its own link to that node. The response is empty.
+	RequestProbePeer RequestKind = 29
 
 	// RequestConnectionInfo has a session ID. The response describes that session's connection, or
 	// is empty (internal/ops/metaapi).

@@ -247,3 +247,26 @@ func TestBackendIsSentOnByANodeThatIsCutOff(t *testing.T) {
 		t.Errorf("the response is %v, want unavailable at once", m)
 	}
 }
+
+// Only one of the cut-off node's links has traffic. The node at the idle one is ready for its
+// clients by the time that they move.
+func TestSearchDoesNotWaitForAnIdleLink(t *testing.T) {
+	t.Parallel()
+	for phase := range 4 {
+		w := newResumeWorld(t, 1, "a", "b", "c")
+		callee, caller := w.session("b", 0), w.mover("a", 0)
+		callee.await(callee.ask(wamp.Register, codec.Dict{}, "quote"))
+		w.Advance(20*time.Second + time.Duration(phase)*500*time.Millisecond)
+		caller.ask(wamp.Call, codec.Dict{}, "quote")
+
+		w.Isolated["a"] = true
+		w.Advance(2600 * time.Millisecond)
+		moved := w.mover("c", 1)
+		request := moved.ask(wamp.Call, codec.Dict{}, wamp.ProcedureFlushTestaments)
+		w.Advance(10 * time.Millisecond)
+
+		if len(caller.reaches) == 0 || moved.response(request) == nil {
+			t.Errorf("phase %d: notices %v, and the response %v", phase, caller.reaches, moved.response(request))
+		}
+	}
+}
