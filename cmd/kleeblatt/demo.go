@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -144,15 +145,12 @@ func runDemoNodes(ctx context.Context, nodes []*localNode, hasConfig bool, statu
 		return nil
 	}
 
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), demoStopTimeout)
-		defer cancel()
-		drainNodes(ctx, nodes)
-	}()
-
 	lines := &lineMerger{output: io.stderr}
+	nodeLogs := &muteSwitch{}
+	defer stopDemoNodes(nodes, nodeLogs, lines.withPrefix(""))
+
 	for _, n := range nodes {
-		n.log = lines.withPrefix(n.name + " | ")
+		n.log = nodeLogs.wrap(lines.withPrefix(n.name + " | "))
 		if err := start(n); err != nil {
 			return err
 		}
@@ -220,9 +218,43 @@ func runDemoNodes(ctx context.Context, nodes []*localNode, hasConfig bool, statu
 	}
 }
 
+// stopDemoNodes drains the nodes, and reports those that fail. It hides their logs, because nodes
+// that stop together warn about each other.
+func stopDemoNodes(nodes []*localNode, logs *muteSwitch, out io.Writer) {
+	running := slices.DeleteFunc(slices.Clone(nodes), func(n *localNode) bool { return !n.isRunning() })
+	logs.isMuted.Store(true)
+
+	ctx, cancel := context.WithTimeout(context.Background(), demoStopTimeout)
+	defer cancel()
+	drainNodes(ctx, nodes)
+
+	for _, n := range running {
+		if !n.cmd.ProcessState.Success() {
+			fmt.Fprintln(out, n.exitError())
+		}
+	}
+}
+
+// muteSwitch creates writers that can be muted together.
+type muteSwitch struct{ isMuted atomic.Bool }
+
+func (m *muteSwitch) wrap(w io.Writer) io.Writer { return &switchedWriter{m, w} }
+
+type switchedWriter struct {
+	group  *muteSwitch
+	output io.Writer
+}
+
+func (w *switchedWriter) Write(b []byte) (int, error) {
+	if w.group.isMuted.Load() {
+		return len(b), nil
+	}
+	return w.output.Write(b)
+}
+
 // startApp starts a shell command. The returned channel receives an error if the command fails, and
 // is closed when the command has exited. The returned function ends the command and its child
-// processes, and waits for the command to exit.
+// processes, and waits until all of them have exited.
 func startApp(line string, log io.Writer) (exited <-chan error, stop func(), err error) {
 	ctx, kill := context.WithCancel(context.Background())
 	cmd := shellCommand(ctx, line)
@@ -245,7 +277,7 @@ func startApp(line string, log io.Writer) (exited <-chan error, stop func(), err
 	return outcome, func() {
 		defer kill()
 		terminateGroup(cmd.Process)
-		defer time.AfterFunc(demoStopTimeout, kill).Stop()
+		killUnlessGroupEnds(cmd.Process, demoStopTimeout)
 		<-outcome
 	}, nil
 }

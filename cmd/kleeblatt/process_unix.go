@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+	"time"
 )
 
 // setOwnProcessGroup starts the process in its own group, so that Ctrl-C in the terminal does not
@@ -14,6 +15,18 @@ func setOwnProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{
 
 // terminateGroup sends SIGTERM to a process that has its own group, and to its children.
 func terminateGroup(p *os.Process) { syscall.Kill(-p.Pid, syscall.SIGTERM) }
+
+// killUnlessGroupEnds waits until a process that has its own group and its children have exited. It
+// kills them after the timeout.
+func killUnlessGroupEnds(p *os.Process, timeout time.Duration) {
+	const pollInterval = 20 * time.Millisecond // only a parent can wait for a process
+	for deadline := time.Now().Add(timeout); syscall.Kill(-p.Pid, 0) == nil; time.Sleep(pollInterval) {
+		if time.Now().After(deadline) {
+			syscall.Kill(-p.Pid, syscall.SIGKILL)
+			return
+		}
+	}
+}
 
 // killGroupOnCancel configures cmd so that canceling its context kills both the process and its
 // child processes.

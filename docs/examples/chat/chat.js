@@ -30,8 +30,14 @@ const session = await connect(urls, {
   onstatus,
 });
 
+// Leave the rooms at once, and start again if the browser restores the page from its cache.
+addEventListener("pagehide", () => session.close());
+addEventListener("pageshow", ({persisted}) => persisted && location.reload());
+
+const historyLength = 50;
+
 /**
- * Shows the last 50 messages of a topic, and then the new ones.
+ * Shows the last messages of a topic, and then the new ones.
  * @param {string} topic
  * @param {view.Panel} panel
  */
@@ -39,8 +45,8 @@ async function follow(topic, panel) {
   let isLive = false;
 
   /** @param {import("kleeblatt").Event} event */
-  function showMessage({args, details}) {
-    panel.addMessage(details.publisher_authid, args[0], details.timestamp);
+  function showMessage({publication, args: [text, to], details}) {
+    panel.addMessage({id: publication, from: details.publisher_authid, to, text, timestamp: details.timestamp});
   }
 
   /** @param {import("kleeblatt").Gap} gap */
@@ -50,18 +56,23 @@ async function follow(topic, panel) {
 
     isLive = false;
     await subscription.unsubscribe();
+    const [oldest] = panel.messageIds();
     panel.clearMessages();
     await follow(topic, panel);
+
+    // Without a data directory, the nodes lose the history when all of them stop.
+    const ids = panel.messageIds();
+    if (oldest && !ids.includes(oldest) && ids.length < historyLength) panel.addNotice("The earlier messages are gone.");
   }
 
-  const options = {last: 50, ongap: reload};
+  const options = {last: historyLength, ongap: reload};
   const subscription = await session.subscribe(topic, showMessage, options);
   isLive = true;
 }
 
-/** @param {string} topic @param {string} text */
-function send(topic, text) {
-  return session.publish(topic, [text], {excludeMe: false});
+/** @param {string} topic @param {string[]} args */
+function send(topic, ...args) {
+  return session.publish(topic, args, {excludeMe: false});
 }
 
 /** @param {string} name */
@@ -83,7 +94,12 @@ function inboxOf(name) {
   return `chat.inbox.${uriComponent(name)}`;
 }
 
-const inbox = view.addInbox({onsend: (text, to) => send(inboxOf(to), text)});
+/** Sends a private message, and a copy to the sender's own inbox. @param {string} text @param {string} to */
+function sendPrivately(text, to) {
+  return Promise.all([send(inboxOf(to), text), send(inboxOf(me.name), text, to)]);
+}
+
+const inbox = view.addInbox({onsend: sendPrivately});
 await follow(inboxOf(me.name), inbox);
 
 const rooms = await Promise.all(me.rooms.map(joinRoom));

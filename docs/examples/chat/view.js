@@ -6,8 +6,9 @@
 // A panel drops its oldest messages beyond this number.
 const maxMessages = 5000;
 
-// The signed-in user's name, and the role of each user of the tenant.
+// The signed-in user's name, also with the tenant, and the role of each user of the tenant.
 let myName = "";
+let myAccount = "";
 /** @type {Record<string, string>} */
 let roles = {};
 
@@ -43,6 +44,7 @@ export async function signIn(users) {
   const me = JSON.parse(sessionStorage.getItem("login") ?? "null") ?? (await chooseUser(users));
   sessionStorage.setItem("login", JSON.stringify(me));
   myName = me.name;
+  myAccount = `${me.tenant}/${me.name}`;
   roles = users[me.tenant];
   document.title = `${me.name} at ${me.tenant}`;
   $("#tenant").textContent = me.tenant;
@@ -122,12 +124,19 @@ export class Panel {
     const form = $("form", this.element);
     form.onsubmit = async (/** @type {Event} */ event) => {
       event.preventDefault();
-      const text = form.text.value;
+      const text = form.text.value.trim();
       form.text.value = "";
-      await onsend(text, form.to?.value).catch((error) => {
+      if (!text) return;
+
+      const pending = $(".pending", this.element).appendChild(Object.assign(document.createElement("li"), {textContent: text}));
+      try {
+        await onsend(text, form.to?.value);
+      } catch (error) {
         form.text.value ||= text;
         throw error;
-      });
+      } finally {
+        pending.remove();
+      }
     };
     list.append(this.#tab);
     $("main").append(this.element);
@@ -136,24 +145,45 @@ export class Panel {
   select() {
     for (const panel of document.querySelectorAll(".panel")) panel.toggleAttribute("hidden", panel !== this.element);
     for (const tab of document.querySelectorAll(".tab")) tab.ariaCurrent = String(tab === this.#tab);
-    $(".unread", this.#tab).textContent = "";
+    this.#markRead();
     $("input", this.element).focus();
   }
 
-  /** @param {string} from @param {unknown} text @param {string} [timestamp] is set for messages from the history */
-  addMessage(from, text, timestamp) {
+  /** The key under which the browser remembers the last message that the user has seen here. */
+  get #readKey() {
+    return `read ${myAccount} ${this.element.id}`;
+  }
+
+  #markRead() {
+    const latest = $(".message:nth-last-child(1 of .message)", this.element)?.dataset.id;
+    if (latest) localStorage.setItem(this.#readKey, latest);
+    $(".unread", this.#tab).textContent = "";
+  }
+
+  /** @param {{id: number, from: string, to: unknown, text: unknown, timestamp?: string}} message only the history has timestamps */
+  addMessage({id, from, to, text, timestamp}) {
     if (typeof text !== "string") return; // another client can publish any value
     const message = copy("message");
+    message.dataset.id = String(id);
     showUser(message, from);
+    $(".to", message).textContent = from === myName && to ? `to ${to}` : "";
     $("time", message).textContent = new Date(timestamp ?? Date.now()).toLocaleTimeString([], {timeStyle: "short"});
     $(".text", message).textContent = text;
     this.#append(message);
+
     const unread = $(".unread", this.#tab);
-    if (this.element.hidden && !timestamp) unread.textContent = Number(unread.textContent) + 1;
+    if (!this.element.hidden || localStorage.getItem(this.#readKey) === message.dataset.id) this.#markRead();
+    else if (from !== myName) unread.textContent = Number(unread.textContent) + 1;
+  }
+
+  /** @returns {string[]} */
+  messageIds() {
+    return [...this.element.querySelectorAll(".message")].map((message) => message.getAttribute("data-id") ?? "");
   }
 
   clearMessages() {
     $(".messages", this.element).replaceChildren();
+    $(".unread", this.#tab).textContent = "";
   }
 
   /** @param {string} text */
@@ -193,10 +223,8 @@ export function addRoom(name, handlers) {
 }
 
 /** @param {{onsend: (text: string, to: string) => Promise<unknown>}} handlers */
-export function addInbox({onsend}) {
-  const panel = new Panel("inbox", "Inbox", $("#private"), {
-    onsend: (text, to) => onsend(text, to).then(() => notify(`Sent to ${to}.`)),
-  });
+export function addInbox(handlers) {
+  const panel = new Panel("inbox", "Inbox", $("#private"), handlers);
   $("aside", panel.element).remove();
   for (const name of Object.keys(roles)) if (name !== myName) $("select", panel.element).add(new Option(`To ${name}`, name));
   return panel;

@@ -1,6 +1,8 @@
 #!/bin/sh
 # Starts the backend and serves the page. `make example-stream` runs it in bin/stream, beside the nodes.
 set -eu
+python -c 'import socket; socket.create_server(("127.0.0.1", 8000))' 2>/dev/null ||
+  { echo "port 8000 is in use: stop the program that has it, and try again" && exit 1; }
 example=$(dirname "$0")
 export STREAM_NODES="ws://127.0.0.1:8080/ws ws://127.0.0.1:8081/ws ws://127.0.0.1:8082/ws"
 

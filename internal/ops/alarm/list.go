@@ -60,7 +60,7 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 			}
 
 			e := t.recordCondition(r, &x, f.Now)
-			e.Remedy = cmp.Or(x.remedy, r.remedy(&f))
+			e.Remedy = cmp.Or(x.remedy, f.withNodeName(r.remedy(&f), x.subject))
 			if !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
 				e.isRaised = true
 				e.Raised = f.Now

@@ -1,6 +1,9 @@
 package alarm
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // remedy returns the rule's advice for this kind of cluster.
 func (r *rule) remedy(f *Facts) string {
@@ -18,6 +21,15 @@ func (r *rule) remedy(f *Facts) string {
 		return strings.TrimSuffix(r.remedyText, forgetAfterHint)
 	}
 	return r.remedyText
+}
+
+// withNodeName completes the command in a remedy if the alarm's subject is a node.
+func (f *Facts) withNodeName(remedy, subject string) string {
+	isPeer := slices.ContainsFunc(f.Nodes, func(n Node) bool { return n.Name == subject })
+	if !isPeer && !slices.Contains(f.ReleasedNodes, subject) {
+		return remedy
+	}
+	return strings.ReplaceAll(remedy, "kleeblatt forget NODE", "kleeblatt forget "+subject)
 }
 
 const raiseAdvice = "Find the client with: kleeblatt sessions. If its usage is legitimate, raise "

@@ -3,6 +3,7 @@ package alarm
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestForgetAfterIsAdvisedOnlyWhereItActs(t *testing.T) {
@@ -45,5 +46,14 @@ func TestOnlyALimitWithASettingIsToBeRaised(t *testing.T) {
 		if !strings.Contains(began[0].Remedy, want) {
 			t.Errorf("the remedy for %s is %q, want it to contain %q", limit, began[0].Remedy, want)
 		}
+	}
+}
+
+func TestRemedyNamesTheLostNode(t *testing.T) {
+	var tracker Tracker
+	tracker.Update(Facts{Now: time.Unix(1e9, 0), Nodes: []Node{{Name: "n1", State: Crashed}, {Name: "n3"}}})
+
+	if alarms := tracker.Alarms(); len(alarms) != 1 || !strings.Contains(alarms[0].Remedy, "kleeblatt forget n1") {
+		t.Errorf("alarms: %+v", alarms)
 	}
 }

@@ -44,7 +44,6 @@ export function Board({board, user, onSignOut}: {board: number; user: string; on
         <span role="status" className={`status ${status}`} title={connection.text}>
           {status === "live" ? "Live" : connection.state === "connected" ? "Catching up" : "Reconnecting"}
         </span>
-        {failure && <span role="alert">{failure}</span>}
         <span className="me name">
           <Avatar name={user} /> {user}
         </span>
@@ -57,6 +56,11 @@ export function Board({board, user, onSignOut}: {board: number; user: string; on
         <Members board={board} user={user} members={state.members} write={write} />
         <Assistant board={board} />
       </aside>
+      {failure && (
+        <p className="failure">
+          <span role="alert">{failure}</span> <button onClick={() => setFailure("")}>Dismiss</button>
+        </p>
+      )}
     </div>
   );
 }

@@ -1,3 +1,4 @@
+import {useRef} from "react";
 import {Avatar} from "./Avatar";
 import type {Write} from "./Board";
 import {Entry} from "./Entry";
@@ -5,8 +6,17 @@ import type {Stage, Task} from "./useBoard";
 
 const stages: Stage[] = ["planned", "doing", "done"];
 const labels: Record<Stage, string> = {planned: "Planned", doing: "In progress", done: "Done"};
+const doubleClickTime = 600;
 
 export function Tasks({tasks, write}: {tasks: Task[]; write: Write}) {
+  // When a card leaves, the next one slides under the pointer, and must not get the second half of a double click.
+  const lastClickAt = useRef(-Infinity);
+  const writeOnClick: Write = async (...request) => {
+    if (performance.now() - lastClickAt.current < doubleClickTime) return false;
+    lastClickAt.current = performance.now();
+    return write(...request);
+  };
+
   return stages.map((stage) => {
     const cards = tasks.filter((task) => task.stage === stage);
     return (
@@ -21,7 +31,7 @@ export function Tasks({tasks, write}: {tasks: Task[]; write: Write}) {
           {labels[stage]} <span className="count">{cards.length}</span>
         </h2>
         {cards.map((task) => (
-          <Card key={task.id} task={task} write={write} />
+          <Card key={task.id} task={task} write={writeOnClick} />
         ))}
         {stage === "planned" && <Entry placeholder="Add a task" maxLength={200} onEnter={(title) => write("POST", "tasks", {title})} />}
       </section>

@@ -130,6 +130,34 @@ def test_tasks_presence_and_cursors(site: Site) -> None:
     wait_until(ann_sees_cursor)
 
 
+def test_double_click_affects_one_task(site: Site) -> None:
+    for title in ["First", "Second"]:
+        assert site.workers[0].request("POST", "/tasks", {"title": title}) == 200
+    site.assert_pages_equal_database()
+    before = len(site.database.board()["tasks"])
+
+    site.ann.evaluate("""async () => {
+        const [first, second] = [...document.querySelectorAll(".planned [aria-label=Delete]")].slice(-2);
+        first.click();
+        await new Promise(requestAnimationFrame);
+        second.click();
+    }""")
+    expect(site.ann.locator("article", has_text="First")).to_have_count(0)
+    site.assert_pages_equal_database()
+
+    assert len(site.database.board()["tasks"]) == before - 1
+
+
+def test_failed_write_is_visible(site: Site) -> None:
+    site.bob.route("**/tasks", lambda route: route.abort(), times=1)
+    site.bob.get_by_placeholder("Add a task").fill("Lost")
+    site.bob.keyboard.press("Enter")
+
+    expect(site.bob.get_by_role("alert")).to_contain_text("try again")
+    expect(site.bob.get_by_role("alert")).to_be_in_viewport()
+    site.bob.get_by_role("button", name="Dismiss").click()
+
+
 def test_only_members_have_access(site: Site) -> None:
     assert site.workers[0].request("GET", "", user="") == 401
     assert site.workers[0].request("GET", "", user="dan") == 403

@@ -31,7 +31,7 @@ export function onPrompt(ask) {
 export function addAnswer(prompt, {onstop}) {
   const {answer, note} = addTurn({prompt, text: "", note: ""});
   const listening = new AbortController();
-  const stop = () => onstop().catch((error) => note.replaceChildren(`Could not stop: ${error.message}`));
+  const stop = () => onstop().catch(() => note.replaceChildren("Could not stop. Please try again."));
   byId("stop").addEventListener("click", stop, {signal: listening.signal});
   answer.ariaBusy = "true";
   setBusy(true);
@@ -55,8 +55,13 @@ export function addAnswer(prompt, {onstop}) {
 /** @param {unknown} error */
 function describe(error) {
   if (!error) return "";
-  if (error instanceof WampError && error.uri === "wamp.error.canceled") return "Stopped.";
-  return `The answer is incomplete. ${error}`;
+  if (!(error instanceof WampError)) return "The answer is incomplete. Please ask again.";
+  if (error.uri === "wamp.error.canceled") return "Stopped.";
+
+  // The errors of the router and the client are for developers. The backend's own are for users.
+  if (!/^(wamp|kleeblatt)\./.test(error.uri)) return `The answer is incomplete. ${error.args[0] ?? ""}`;
+  console.warn(error);
+  return "The answer is incomplete, because the assistant is not available. Please ask again.";
 }
 
 /** @param {Turn} turn */

@@ -1,5 +1,5 @@
 // Draws the page and reports the user's input. It sends and receives nothing.
-import type {Status} from "kleeblatt";
+import {SignedOut, type Status} from "kleeblatt";
 
 /** The points are x, y, x, y and so on, in percent of the board. */
 export type Line = {user: string; points: number[]};
@@ -8,6 +8,7 @@ export type Game = {round: number; x: number; y: number; scores: Record<string, 
 const element = (id: string) => document.getElementById(id)!;
 const board = element("board");
 const clover = element("clover");
+const eraser = element("eraser") as HTMLInputElement;
 const cursors = new Map<string, HTMLElement>();
 
 function colorOf(user: string) {
@@ -34,16 +35,31 @@ function positionOf({clientX, clientY}: PointerEvent) {
   return fractions.map((fraction) => Math.round(fraction * 1000) / 10);
 }
 
-/** Returns the names in the page's address. Without them it shows a form, which loads the page again. */
+function showSignIn(refusal: string) {
+  element("room").hidden = true;
+  element("sign-in").hidden = false;
+  element("refusal").textContent = refusal;
+}
+
+/** Returns the names in the page's address. Without valid ones it shows a form, which loads the page again. */
 export function signIn(): Promise<{user: string; room: string}> {
+  const form = element("sign-in") as HTMLFormElement;
   const query = new URLSearchParams(location.search);
   const user = query.get("user");
   const room = query.get("room");
-  element(user && room ? "room" : "sign-in").hidden = false;
-  return user && room ? Promise.resolve({user, room}) : new Promise(() => {});
+  form.user.value = user ?? "";
+  form.room.value = room ?? form.room.value;
+
+  if (user && room && form.checkValidity()) {
+    element("room").hidden = false;
+    return Promise.resolve({user, room});
+  }
+  showSignIn(user && room ? "Use 1 to 20 lower-case letters or digits for each name." : "");
+  return new Promise(() => {});
 }
 
-export function showStatus({state, url, text}: Status) {
+export function showStatus({state, url, text, error}: Status) {
+  if (error instanceof SignedOut) showSignIn(error.args[0]);
   element("status").textContent = state === "connected" ? `Connected to ${url}` : text;
 }
 
@@ -65,7 +81,7 @@ export function showLines(lines: Line[]) {
 export function onDraw(handler: (points: number[]) => void) {
   let points: number[] = [];
   board.addEventListener("pointerdown", (event) => {
-    if (event.button === 0 && event.target !== clover) points = positionOf(event);
+    if (event.button === 0 && event.target !== clover && !eraser.checked) points = positionOf(event);
   });
   board.addEventListener("pointermove", (event) => {
     if (points.length === 0) return;
@@ -80,6 +96,14 @@ export function onDraw(handler: (points: number[]) => void) {
 }
 
 export function onErase(handler: (index: number) => void) {
+  function erase({buttons, clientX, clientY}: PointerEvent) {
+    // The target of a touch stays the element on which it began.
+    const index = [...element("lines").children].indexOf(document.elementFromPoint(clientX, clientY)!);
+    if (eraser.checked && buttons === 1 && index >= 0) handler(index);
+  }
+  board.addEventListener("pointerdown", erase);
+  board.addEventListener("pointermove", erase);
+
   element("lines").addEventListener("contextmenu", (event) => {
     event.preventDefault();
     handler([...element("lines").children].indexOf(event.target as Element));

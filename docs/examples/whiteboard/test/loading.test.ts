@@ -1,4 +1,4 @@
-// A user draws at each stage of a slow page load. Run it with "make whiteboard-test".
+// A user draws at each stage of a slow page load, and on a phone. Run it with "make whiteboard-test".
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import type {Page, Route} from "playwright-core";
@@ -50,4 +50,26 @@ test("lines that are drawn before the document has loaded reach other users", {t
   const bob = await Player.enter(browser, site, "bob", backend.cluster.urls);
   await until("bob sees all three lines", async () => (await bob.lines()).length === 3);
   assert.deepEqual(await bob.lines(), await ann.lines(), "the two pages show different lines");
+});
+
+test("on a phone, an invalid name can be corrected, and a tap erases a line", {timeout: 2 * patience}, async (t) => {
+  const backend = await Backend.start(t);
+  const site = await backend.startWeb();
+  const browser = await launchBrowser(t);
+  const ann = new Player("ann", await browser.newPage({viewport: {width: 390, height: 700}, hasTouch: true}));
+  ann.page.setDefaultTimeout(patience);
+
+  await ann.page.goto(`${site}?user=Ann&room=red`);
+  await ann.page.getByText("lower-case letters or digits").waitFor();
+  await ann.page.getByLabel("Name").fill("ann");
+  await ann.page.getByRole("button", {name: "Enter"}).tap();
+  await ann.page.getByText("Connected to").waitFor();
+
+  const board = ann.page.locator("#board");
+  assert.ok((await board.boundingBox())!.width > 350, "the board does not fill the width");
+
+  await draw(ann, "on a phone");
+  await ann.page.getByLabel("Eraser").tap();
+  await board.tap({position: {x: 63, y: 60}});
+  assert.deepEqual(await ann.lines(), [], "the line is still there");
 });

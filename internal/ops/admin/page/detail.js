@@ -3,7 +3,7 @@ import {actionButton} from "./actions.js";
 import {byId, element, setAttribute, setNote, setText, syncChildren} from "./dom.js";
 import {restoreFocus} from "./focus.js";
 import {keepUnits} from "./format.js";
-import {replace} from "./route.js";
+import {params, replace} from "./route.js";
 
 /**
  * @typedef {{title: string, rows: string[][]}} Section each row is a term, its value and optionally a link for the term
@@ -13,16 +13,27 @@ import {replace} from "./route.js";
 const panel = byId("detail");
 /** @type {HTMLElement | null} the link of the row whose details are shown */
 let rowLink = null;
+let shownSelection = "";
+
+/** In a narrow window, the panel covers the page, so the keyboard must not reach what is behind it. */
+const isNarrow = matchMedia("(max-width: 52rem)");
+const coversPage = () => !panel.hidden && isNarrow.matches;
+
+function updateInert() {
+  for (const part of document.querySelectorAll("body > header, main")) part.toggleAttribute("inert", coversPage());
+}
 
 /** @param {Detail | undefined} detail undefined closes the panel */
 export function renderDetail(detail) {
   const wasOpen = !panel.hidden;
   panel.hidden = !detail;
+  updateInert();
   if (!detail) {
     if (wasOpen) restoreFocus(rowLink);
     return;
   }
-  if (!wasOpen) panel.focus();
+  if (!wasOpen || params().select !== shownSelection) panel.focus();
+  shownSelection = params().select;
   rowLink = document.querySelector("section:not([hidden]) tr[aria-current] a");
   setText(byId("detail-title"), detail.title);
   setNote(byId("detail-note"), keepUnits(detail.note));
@@ -40,6 +51,15 @@ export function renderDetail(detail) {
   });
 }
 
+isNarrow.addEventListener("change", updateInert);
+panel.addEventListener("keydown", (e) => {
+  if (e.key !== "Tab" || !coversPage()) return;
+  const stops = /** @type {HTMLElement[]} */ ([...panel.querySelectorAll("a[href], button:enabled")]);
+  const [from, to] = e.shiftKey ? [stops[0], stops.at(-1)] : [stops.at(-1), stops[0]];
+  if (e.target !== from && e.target !== panel) return;
+  e.preventDefault();
+  to?.focus();
+});
 byId("detail-close").addEventListener("click", () => replace({select: ""}));
 document.addEventListener("keydown", (e) => {
   if (e.key === "Escape" && !panel.hidden && !document.querySelector("dialog[open]")) replace({select: ""});

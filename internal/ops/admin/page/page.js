@@ -70,6 +70,7 @@ function render() {
   const traffic = state.filteredTraffic ?? (viewFilter().realm ? undefined : state.traffic);
   if (visible && status) current.render?.(status);
   renderDetail(visible && traffic && current.renderNames?.(traffic) || undefined);
+  repeatNotesInDetail();
   restoreFocus();
 }
 
@@ -113,6 +114,11 @@ function missingNote() {
   return `The traffic figures exclude ${plural(missing.length, "node")}${named} (${[...new Set(missing.map((n) => n.missing))].join("; ")}).`;
 }
 
+/** The panel with the details can cover the notes about incomplete or stale figures. */
+function repeatNotesInDetail() {
+  setNote(byId("detail-gaps"), byId("lost").textContent || byId("missing").textContent || "");
+}
+
 /** Marks the page as stale while its node does not respond. */
 function renderConnection() {
   const name = state.status?.node ?? byId("name").textContent ?? "";
@@ -121,6 +127,7 @@ function renderConnection() {
   const cause = streamError && `: ${streamError}`;
   document.body.classList.toggle("stale", stale);
   setNote(byId("lost"), !stale || isReconnecting ? "" : `No updates from ${name} for ${age(silence)}${cause}. Showing the state as of ${time(lastEvent)}. Try the status page of another node. Reconnecting…`);
+  repeatNotesInDetail();
   const problems = attentionItems().filter((item) => item.tone !== "info").length;
   document.title = `${stale ? "✕ " : problems ? `(${problems}) ` : ""}${nodeName(name)} – kleeblatt`;
 }

@@ -33,6 +33,8 @@ import {linkWith, params, replace} from "./route.js";
 
 /** On a refresh, a row overtakes another only if their values differ by this factor, so similar rows do not swap places. */
 const hysteresis = 1.25;
+/** A smaller lead counts at this interval, so that a lasting one shows in the end. */
+const closeLead = {factor: 1.05, interval: 10 * 1000};
 /** Limits the rows that accumulate while the order is held. */
 const maxRows = 1000;
 
@@ -42,6 +44,7 @@ export class Table {
   #shown = new Map();
   #settings = "";
   #sort = "";
+  #closeLeadCountedAt = Date.now();
   #options;
   #body = element("tbody");
   #headers;
@@ -125,7 +128,7 @@ export class Table {
     this.#settings = settings;
 
     const merged = new Map([...this.#shown, ...current]); // current values in the previous order, then the new rows
-    const order = held ? [...merged.values()].slice(0, maxRows) : reorder([...merged.values()].filter((row) => current.has(key(row))), compare);
+    const order = held ? [...merged.values()].slice(0, maxRows) : reorder([...merged.values()].filter((row) => current.has(key(row))), compare, this.#requiredLead());
     this.#shown = new Map(order.map((row) => [key(row), row]));
 
     const largest = sorted.format && !sorted.text ? Math.max(...order.map((row) => Number(sorted.value(row) ?? 0))) : 0;
@@ -138,6 +141,13 @@ export class Table {
     setText(this.#total, (held ? "Order paused · " : "") + (q ? `${found.length} of ` : "") + rows.length + (rows.length === 1 ? " row" : " rows"));
     setNote(this.#empty, order.length ? "" : q ? "No row matches the filter." : "There is no activity.");
     setText(this.#note, note + (estimated ? " ~ marks an estimate." : ""));
+  }
+
+  /** Returns the factor by which a row must outrank another to overtake it now. */
+  #requiredLead() {
+    if (Date.now() - this.#closeLeadCountedAt < closeLead.interval) return hysteresis;
+    this.#closeLeadCountedAt = Date.now();
+    return closeLead.factor;
   }
 
   /** Reports whether the user is pointing at the rows, moving through them by keyboard or selecting text in them. */
@@ -212,12 +222,13 @@ function comparator(column, descending) {
  * @template T
  * @param {T[]} rows
  * @param {(a: T, b: T, factor: number) => number} compare
+ * @param {number} factor
  */
-function reorder(rows, compare) {
+function reorder(rows, compare, factor) {
   /** @type {T[]} */
   const order = [];
   for (const row of rows) {
-    const i = order.findIndex((other) => compare(row, other, hysteresis) < 0);
+    const i = order.findIndex((other) => compare(row, other, factor) < 0);
     order.splice(i < 0 ? order.length : i, 0, row);
   }
   return order;

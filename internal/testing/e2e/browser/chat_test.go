@@ -166,6 +166,38 @@ func TestChatInBrowser(t *testing.T) {
 	}
 }
 
+func TestChatExplainsItselfInBrowser(t *testing.T) {
+	c := startChat(t)
+	bob := c.open("acme", "bob").signIn(1)
+	bob.write("inbox", "ann", "Are you there?")
+	bob.write("room-general", "", "Before the outage")
+	bob.eval(`((form) => (form.text.value = "  ", form.requestSubmit()))($("#room-general form"))`)
+	bob.awaitMessages()
+
+	ann := c.open("acme", "ann").signIn(2)
+	ann.await("a badge", `$("[aria-controls=inbox] .unread").textContent === "1"`)
+	ann.awaitMessages()
+	bob.awaitMembers()
+
+	// The grace period of a lost connection would outlast the test's patience.
+	ann.eval(`location.href = "about:blank"`)
+	c.pages = c.pages[:1]
+	bob.awaitMembers()
+
+	for node := 1; node <= e2e.DemoNodes; node++ {
+		syscall.Kill(c.PID(node, 1), syscall.SIGKILL)
+	}
+	bob.await("the outage", `$("#status.lost")`)
+	bob.write("room-general", "", "During the outage")
+	bob.await("the pending message", `texts("#room-general .pending li").join() === "During the outage"`)
+	bob.picture("chat-pending-phone", 390, 700, "light")
+
+	c.PID(e2e.DemoNodes, 2)
+	bob.await("that the history is gone", `texts("#room-general .notice").includes("The earlier messages are gone.")`)
+	bob.await("the message", `texts("#room-general .text").join() === "During the outage" && !$(".pending li")`)
+	bob.picture("chat-gone", 1280, 600, "light")
+}
+
 // talk makes each user write to the busy room, and to the inbox of the next colleague.
 func (c *chatApp) talk() {
 	c.T.Helper()

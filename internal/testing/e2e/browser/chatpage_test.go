@@ -172,11 +172,14 @@ func (p *chatPage) write(panel, to, text string) {
 		form.text.value = %q;
 		form.requestSubmit();
 	})($("#%s form"))`, to, text, panel))
-	key := p.key(panel, to)
-	if p.sent[key] == nil {
-		p.sent[key] = map[string][]string{}
+
+	// The sender's inbox gets a copy of a private message.
+	for _, key := range slices.Compact([]string{p.key(panel, to), p.key(panel, p.name)}) {
+		if p.sent[key] == nil {
+			p.sent[key] = map[string][]string{}
+		}
+		p.sent[key][p.name] = append(p.sent[key][p.name], text)
 	}
-	p.sent[key][p.name] = append(p.sent[key][p.name], text)
 	p.messages++
 }
 

@@ -77,3 +77,30 @@ func TestPageFocusInBrowser(t *testing.T) {
 	b.pressEnterOn("#logout")
 	b.awaitFocus("main *")
 }
+
+// On a phone the details cover the page, so the focus stays in them.
+func TestPageFocusStaysInDetailsInBrowser(t *testing.T) {
+	n := e2e.StartCluster(t, 1, e2e.DebugFlags(t)...).Nodes[0]
+	b := startBrowser(t)
+	loginAs(t, n, "ann")
+	loginAs(t, n, "bob")
+	b.openAsOperator(n.Admin)
+	b.goTo("sessions")
+
+	b.pressEnterOn("#sessions-table tbody tr:nth-child(1) a")
+	b.awaitFocus("#detail")
+	b.pressEnterOn("#sessions-table tbody tr:nth-child(2) a")
+	b.awaitFocus("#detail")
+
+	b.see(390, 700, "light")
+	b.await(`document.querySelector("main").inert`)
+	for range 8 {
+		const shift = 8
+		b.call("Input.dispatchKeyEvent",
+			map[string]any{"type": "keyDown", "key": "Tab", "windowsVirtualKeyCode": 9, "modifiers": shift}, nil)
+		b.awaitFocus("#detail *")
+	}
+
+	b.press("Escape")
+	b.awaitFocus("#sessions-table tbody tr:nth-child(2) a")
+}

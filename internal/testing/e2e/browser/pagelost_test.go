@@ -52,6 +52,7 @@ func TestPageBehindNginxInBrowser(t *testing.T) {
 			const {x, y, width, height} = button.getBoundingClientRect();
 			return document.elementFromPoint(x + width / 2, y + height / 2) === button;
 		})`)
+		b.awaitText("#detail-gaps", "No updates from n1")
 	}
 	b.picture("behind-nginx")
 }

@@ -277,6 +277,9 @@ func TestPageTableInBrowser(t *testing.T) {
 			`(first.blur(), update({a: 500, b: 95, c: 100}), getSelection().selectAllChildren(first),
 			update({b: 1, c: 900, d: 7}) + " " + getSelection())`, "a500 b1 c900 d~7 a"},
 		{"until it ends", `(getSelection().removeAllRanges(), update({b: 1, c: 900, d: 7}))`, "c900 d~7 b1"},
+		{"a small lead moves a row in the end",
+			`(update({a: 30}), update({a: 30, b: 36}), ((now) => Date.now = () => now() + 10000)(Date.now),
+			update({a: 30, b: 36}))`, "b36 a30"},
 		{
 			"pods",
 			`abbreviate("kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p", "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k9z", "n1")`, "…x2k4p …x2k9z n1",

@@ -5,7 +5,9 @@ package operations
 import (
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -85,16 +87,34 @@ func TestProcessDemoCannotStartAgain(t *testing.T) {
 	d.AwaitExit(e2e.ExitFailed, "kleeblatt demo: n2 exited: exit status")
 }
 
-// TestProcessDemoStopsQuietly checks that nodes that stop together raise no alarms about each
-// other.
+// Nodes that stop together lose their histories, which is no news to the user who stops them.
 func TestProcessDemoStopsQuietly(t *testing.T) {
 	d := e2e.NewDemo(t)
-	d.Start()
+	d.Start("--config", testutil.TempFile(t, "node.yaml", "history: ['realm1,room.,match=prefix,per_topic=5']\n"))
 	d.PID(3, 1)
+	before := d.Log.String()
+
 	d.Cmd.Process.Signal(syscall.SIGINT)
 	d.AwaitExit(0)
-	if _, after, _ := strings.Cut(d.Log.String(), "shutting down"); strings.Contains(after, "alarm=") {
-		t.Error("stopping the demo raised an alarm")
+
+	after := strings.TrimPrefix(d.Log.String(), before)
+	if strings.Contains(after, "shutting down") || strings.Contains(after, "alarm=") {
+		t.Errorf("stopping the demo has printed:\n%s", after)
+	}
+}
+
+func TestProcessDemoWaitsForTheChildrenOfItsCommand(t *testing.T) {
+	finished := filepath.Join(t.TempDir(), "finished")
+	child := fmt.Sprintf(`trap 'sleep 3; touch %s; exit' TERM; echo started; while :; do sleep 1; done`, finished)
+	d := e2e.NewDemo(t)
+	d.Start("--exec", fmt.Sprintf("sh %s; true", testutil.TempFile(t, "child.sh", "exec 2>/dev/null; "+child)))
+	e2e.Eventually(t, "the child runs", func() bool { return strings.Contains(d.Log.String(), "app | started") })
+
+	d.Cmd.Process.Signal(syscall.SIGINT)
+	d.AwaitExit(0)
+
+	if _, err := os.Stat(finished); err != nil {
+		t.Errorf("the demo has ended before the child of its command: %v", err)
 	}
 }
 
