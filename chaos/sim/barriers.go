@@ -4,17 +4,12 @@ import (
 	"time"
 )
 
-// This file checks barriers. If a request has x_barrier, or a client calls kleeblatt.barrier, and
-// all reachable nodes acknowledge in time, then every later publication or call on any of those
-// nodes must reach the client.
+// This file checks barriers. If a request has x_barrier, and all reachable nodes acknowledge in
+// time, then every later publication or call on any of those nodes must reach the client.
 
-const (
-	// barrierTimeout is the timeout that clients request. The response comes earlier if all nodes
-	// have acknowledged.
-	barrierTimeout = 3 * time.Second
-
-	ruleBarrier = "barrier results are correct"
-)
+// barrierTimeout is the timeout that clients request. The response comes earlier if all nodes have
+// acknowledged.
+const barrierTimeout = 3 * time.Second
 
 // barrierSpan is the period between the request and the response of a barrier that waited for a
 // subscription or registration to reach all nodes. The zero value means that there was no such
@@ -28,61 +23,6 @@ func completedBarrier(requestedAt, respondedAt int64, wait time.Duration) (b bar
 		b = barrierSpan{requestedAt, respondedAt}
 	}
 	return b
-}
-
-// callBarrier calls kleeblatt.barrier. If all nodes acknowledge the barrier, it records that every
-// node must now know the subscriptions that the session had before the call.
-func (s *session) callBarrier() {
-	c := s.randomClients
-	requestedAt := s.now()
-
-	s.callBuiltin("kleeblatt.barrier", []any{uint64(barrierTimeout.Milliseconds())}, nil, func(r builtinResponse) {
-		if s.state != sessionOpen {
-			return
-		}
-
-		allAcked := c.ledger.checkBarrier(s, r, requestedAt, c.env.nodeCount())
-		if !allAcked {
-			return
-		}
-
-		span := barrierSpan{requestedAt, s.now()}
-		for _, sub := range s.subscriptions {
-			if sub.grantedAt != 0 && sub.grantedAt <= requestedAt && sub.barrierSpan.until == 0 {
-				sub.barrierSpan = span
-				c.publishFromOtherNode(sub)
-			}
-		}
-	})
-}
-
-// checkBarrier checks that the result of kleeblatt.barrier counts every node that no fault has
-// affected. It reports whether all nodes acknowledged.
-func (l *ledger) checkBarrier(s *session, r builtinResponse, requestedAt int64, nodes int) (allAcked bool) {
-	var acked, total uint64
-	if len(r.args) > 0 {
-		acked, _ = dictValue(r.args[0], "acked").(uint64)
-		total, _ = dictValue(r.args[0], "of").(uint64)
-	}
-
-	reachablePeers := uint64(0)
-	since := requestedAt - l.tolerances.faultRecovery
-	for node := range nodes {
-		if node != s.node && l.faultLevel(s.node, node, since, l.clock()) == faultLevelHealthy {
-			reachablePeers++
-		}
-	}
-
-	if l.timedOutInPause(s, r, requestedAt) {
-		return false
-	}
-	if r.err != "" || acked > total || total < reachablePeers || total >= uint64(nodes) {
-		l.reportViolation(ruleBarrier,
-			"the barrier of session %v reports %d of %d nodes (%s), but %d of %d peers were reachable",
-			s, acked, total, r.err, reachablePeers, nodes-1)
-	}
-
-	return r.err == "" && acked == total
 }
 
 // publishFromOtherNode tests a barrier by publishing to the subscription from another node.

@@ -108,25 +108,6 @@ func TestDirectoryQueryMode(t *testing.T) {
 	}
 }
 
-// TestBarrierProcedure checks that a client's earlier changes have reached all nodes when
-// kleeblatt.barrier returns.
-func TestBarrierProcedure(t *testing.T) {
-	nodes := sharedCluster(t, 2)
-	sub := join(t, nodes[0])
-	pub := join(t, nodes[2])
-	for i := range uint64(20) {
-		topic := fmt.Sprint("t.barrier.", i)
-		sub.subscribe(topic, wamp.Exact)
-		args, _ := sub.ask("kleeblatt.barrier", 20_000)
-		if want := (codec.Dict{{Key: "acked", Value: uint64(2)}, {Key: "of", Value: uint64(2)}}); fmt.Sprint(args[0]) !=
-			fmt.Sprint(want) {
-			t.Fatalf("kleeblatt.barrier returned %v, want %v", args, want)
-		}
-		pub.publish(topic, i)
-		sub.event(i)
-	}
-}
-
 // TestExplain checks that every node lists the receivers of a URI: its own subscribers on all
 // workers, the other nodes with their subscribers, and the callee.
 func TestExplain(t *testing.T) {

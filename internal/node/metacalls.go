@@ -97,7 +97,7 @@ func (m *metaCalls) performAfterNearPeers(caller metaCaller, q *route.Query) (is
 
 func (m *metaCalls) perform(caller metaCaller, q *route.Query) {
 	switch {
-	case q.Kind == route.QueryBarrier, q.Kind == route.QueryRetainedClear:
+	case q.Kind == route.QueryRetainedClear:
 		m.callWithinPool(&m.barrierCallPool, route.LimitBarriers, caller, q)
 	case m.mayRequestPeers(q):
 		m.callWithinPool(&m.peerCallPool, route.LimitMetaCalls, caller, q)

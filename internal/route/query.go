@@ -20,7 +20,7 @@ const (
 	QuerySessionList                       // uses the role filter in Query.Filtered and Query.Roles
 	QuerySession                           // looks up the session in Query.Session
 	QueryExplain                           // explains how the URI in Query.URI is routed
-	QueryBarrier                           // waits for the peers for at most Query.Wait
+	_                                      // the numbers are part of the protocol between nodes
 
 	QueryKillSession  // ends the session in Query.Session, with the Reason and Message fields
 	QueryKillAuthID   // ends the sessions whose authid is Query.Name, with the Reason and Message fields

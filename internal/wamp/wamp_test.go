@@ -83,7 +83,7 @@ func FuzzValidURI(f *testing.F) {
 // URI-06.
 func TestReserved(t *testing.T) {
 	for uri, want := range map[string]bool{
-		"wamp.session.on_join": true, "wamp.": true, "kleeblatt.barrier": true,
+		"wamp.session.on_join": true, "wamp.": true, "kleeblatt.session.flush": true,
 		"wamp": false, "wampx.a": false, "com.wamp.a": false, "Wamp.a": false, "": false, "kleeblatt": false,
 	} {
 		if IsReservedURI([]byte(uri)) != want {

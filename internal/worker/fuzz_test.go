@@ -54,7 +54,7 @@ var chaosMessages = []string{
 	`[48,%d,{},"wamp.session.get",[%d]]`,
 	`[48,%d,{"timeout":%d},"wamp.session.list"]`,
 	`[48,%d,{},"kleeblatt.cluster.explain",["a.b"]]`,
-	`[48,%d,{},"kleeblatt.barrier",[%d]]`,
+	`[48,%d,{},"kleeblatt.session.unconfirmed",["stream",%d]]`,
 	`[32,%d,{"match":"prefix"},"wamp."]`,
 	`[1,"r",` + routertest.EveryFeature + `]`,
 	`[1,"r",` + routertest.EveryFeature + `]`,

@@ -17,18 +17,9 @@ import (
 // call has an ordinary record in Dealer.outgoingCalls, without a callee. CANCEL, timeouts
 // and the end of the session therefore use the same code, and every call gets exactly one response.
 
-const (
-	// defaultBarrierWait is the default timeout of kleeblatt.barrier. One second is enough for any
-	// working path.
-	defaultBarrierWait = time.Second
-	// maxBarrierWait is the longest timeout that a client may specify for kleeblatt.barrier. A node
-	// that is silent for that long is considered unreachable, and the barrier no longer waits for
-	// it.
-	maxBarrierWait = time.Minute
-	// historyClearExtraTimeout is the additional time allowed for kleeblatt.history.clear. That
-	// procedure reads the history twice, and each read may have to start over.
-	historyClearExtraTimeout = 10 * time.Second
-)
+// historyClearExtraTimeout is the additional time allowed for kleeblatt.history.clear. That
+// procedure reads the history twice, and each read may have to start over.
+const historyClearExtraTimeout = 10 * time.Second
 
 // metaProcedure describes a meta procedure. Without parseArguments, the worker executes the
 // procedure by calling that function. Otherwise the argument parser fills in a query for the
@@ -200,7 +191,6 @@ func init() {
 			parseArguments:  readNodeNameArgument,
 			checkPermission: (*Worker).mayAdminister,
 		},
-		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, parseArguments: readBarrierWaitArgument},
 		{uri: wamp.ProcedureResume, maxArgumentBytes: broker.MaxResumeArgumentBytes},
 		{uri: wamp.ProcedureLast, kind: route.QueryLastEvents, parseArguments: readLastEventsArguments},
 		{uri: wamp.ProcedureFlush},
@@ -392,21 +382,6 @@ func readURIArgument(q *route.Query, args []any, _ codec.Dict) (err, text string
 func readHistoryClearArguments(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
 	q.Wait = historyClearExtraTimeout
 	return readURIArgument(q, args, kwargs)
-}
-
-// readBarrierWaitArgument reads an optional number of milliseconds.
-func readBarrierWaitArgument(q *route.Query, args []any, _ codec.Dict) (err, text string) {
-	q.Wait = defaultBarrierWait
-	if len(args) == 0 || args[0] == nil {
-		return "", ""
-	}
-
-	ms, ok := args[0].(uint64)
-	if !ok {
-		return argumentError(args, 0, "a number of milliseconds, or omitted")
-	}
-	q.Wait = time.Duration(min(ms, uint64(maxBarrierWait/time.Millisecond))) * time.Millisecond
-	return "", ""
 }
 
 // callMetaProcedure executes a meta procedure, or sends its query to the cluster loop. If the

@@ -41,7 +41,7 @@ var foreignWords = map[string]bool{
 // removedNames are no longer in the program. Only the changelog names them, in its upgrade steps.
 var removedNames = strings.NewReplacer(
 	"`reload_keeps_grants`", "", "`drain_closes_first`", "", "`failing_callee`", "", "`link_unencrypted`", "",
-	"`limits.kept_topic_bytes`", "",
+	"`limits.kept_topic_bytes`", "", "`limits.history_headroom`", "", "`kleeblatt.barrier`", "",
 )
 
 // programNames are the names that a page may use.

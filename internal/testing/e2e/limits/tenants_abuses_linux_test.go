@@ -360,11 +360,17 @@ func abuseBarrierCalls(s *scene) {
 		for range 3 {
 			c := s.eve.login()
 			change := c.Frames(1, `[32,%d,{},"app.unconfirmed.`+rand.Text()+`"]`)
-			floods = append(floods,
-				flood{c, 1 + calls, append(change, c.Frames(calls, `[48,%d,{},"kleeblatt.barrier",[3000]]`)...)})
+			floods = append(
+				floods,
+				flood{
+					c,
+					1 + calls,
+					append(change, c.Frames(calls, `[48,%d,{},"kleeblatt.retained.clear",["app.pending"]]`)...),
+				},
+			)
 		}
 		return floods
-	}, s.bob.login(), `[48,%d,{},"kleeblatt.barrier",[100]]`)
+	}, s.bob.login(), `[48,%d,{},"kleeblatt.retained.clear",["app.pending"]]`)
 }
 
 // abuseBarriersAndClaims subscribes with x_barrier, and registers.

@@ -146,10 +146,6 @@ func (tw *town) works(when string) {
 				tw.T.Errorf("%s: on %s the %s has id %d, but on %s %d", when, p.Name, uri[0], a, tw.Nodes[0].Name, b)
 			}
 		}
-		if got := tw.meta(p, "kleeblatt.barrier", tw.id(p, "subscription", "com.news")); !strings.Contains(got,
-			fmt.Sprintf(`"acked":%d,"of":%[1]d`, len(tw.Nodes)-1)) {
-			tw.T.Errorf("%s: a barrier at %s: %s", when, p.Name, got)
-		}
 	}
 	tw.testaments(when)
 	tw.complained(when)
