@@ -1,5 +1,5 @@
 // Package plugin runs plugins: WebAssembly modules that evaluate messages before the router acts on
-// them. docs/build/writing-plugins.md explains how to write one.
+// them. docs/build/plugins.md explains how to write one.
 //
 //	description.go   a plugin's description and counters
 //	plugin.go        Plugin: a compiled module, and its state after it has read its settings

@@ -34,7 +34,7 @@ type Mismatch struct {
 }
 
 // RunTestFile passes the messages of a YAML test file to a plugin and checks its verdicts.
-// docs/build/writing-plugins.md describes the format. It calls log for each text that the plugin
+// docs/build/plugins.md describes the format. It calls log for each text that the plugin
 // logs, with the line of the current message. It returns an error if the plugin cannot be loaded or
 // the file is invalid.
 func RunTestFile(name string, module, testFile []byte, log func(line int, text string)) (*TestReport, error) {

@@ -1,4 +1,4 @@
-// kleeblatt/ai with the real useChat, in jsdom and StrictMode, and with the backends of docs/build/ai-sdk.md.
+// kleeblatt/ai with the real useChat, in jsdom and StrictMode, and with the backends of docs/build/streams.md.
 import assert from "node:assert/strict";
 import {spawn} from "node:child_process";
 import {once} from "node:events";
@@ -18,8 +18,9 @@ const load = createRequire(import.meta.url);
 
 /** Returns the manual's example in a language, for the given procedure. @param {string} language @param {string} procedure */
 function example(language, procedure) {
-  const manual = readFileSync(new URL("../../../docs/build/ai-sdk.md", import.meta.url), "utf8");
-  return manual.split(`\`\`\`${language}\n`)[1].split("```")[0].replace("app.api.chat", procedure);
+  const manual = readFileSync(new URL("../../../docs/build/streams.md", import.meta.url), "utf8");
+  const section = manual.split("## Vercel's AI SDK\n")[1];
+  return section.split(`\`\`\`${language}\n`)[1].split("```")[0].replace("app.api.chat", procedure);
 }
 
 /** A stand-in for a language model, whose tokens the test supplies. Prompts identify the answers. */

@@ -117,13 +117,15 @@ export class Proxy {
 
 /**
  * Runs a JavaScript example of a guide in docs/build without its imports, and returns the value of an expression.
- * @param {string} page
- * @param {number} index of the example among the page's JavaScript blocks
+ * @param {string} page a file name, optionally followed by "#" and the text of a heading
+ * @param {number} index of the example among the JavaScript blocks of the page, or among those after the heading
  * @param {Record<string, unknown>} variables
  */
 export function manualExample(page, index, variables, result = "") {
-  const manual = readFileSync(new URL(`../../../docs/build/${page}`, import.meta.url), "utf8");
-  const code = manual.split("```js\n")[index + 1].split("```")[0].replace(/^import .*/gm, "");
+  const [file, heading] = page.split("#");
+  const manual = readFileSync(new URL(`../../../docs/build/${file}`, import.meta.url), "utf8");
+  const section = heading ? manual.split(`# ${heading}\n`)[1] : manual;
+  const code = section.split("```js\n")[index + 1].split("```")[0].replace(/^import .*/gm, "");
   const AsyncFunction = /** @type {FunctionConstructor} */ (until.constructor);
   return new AsyncFunction(...Object.keys(variables), `${code}; return ${result}`)(...Object.values(variables));
 }

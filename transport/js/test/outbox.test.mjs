@@ -70,7 +70,7 @@ test("the manual's background jobs outlast their producer, and absent and failin
   const startProducer = async () => {
     const session = await open(t, {auth: {ticket: tokenFor("backend")}});
     const openInTestDirectory = (/** @type {any} */ _, /** @type {string} */ uri, /** @type {any} */ options) => openOutbox(session, uri, {...options, file});
-    return manualExample("services.md", 4, {session, openOutbox: openInTestDirectory}, "jobs");
+    return manualExample("calls.md#Background jobs", 0, {session, openOutbox: openInTestDirectory}, "jobs");
   };
 
   // No worker runs yet.
@@ -86,7 +86,7 @@ test("the manual's background jobs outlast their producer, and absent and failin
       if (++runs === 3) throw new WampError("app.error.lost_after_commit");
     },
   };
-  for (let replica = 0; replica < 2; replica++) await manualExample("services.md", 5, {session: await open(t), database});
+  for (let replica = 0; replica < 2; replica++) await manualExample("calls.md#Background jobs", 1, {session: await open(t), database});
 
   const second = await startProducer();
   await second.flush();

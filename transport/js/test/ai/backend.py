@@ -1,4 +1,4 @@
-"""Runs the Python backend of docs/build/ai-sdk.md until standard input ends. ai.test.mjs supplies the tokens."""
+"""Runs the Python backend of docs/build/streams.md until standard input ends. ai.test.mjs supplies the tokens."""
 
 import asyncio
 import sys
