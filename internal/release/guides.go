@@ -13,8 +13,8 @@ import (
 var guidePages = []string{
 	"start/wamp.md", "start/guarantees.md", "start/installation.md", "start/production.md",
 	"start/http-backend.md", "start/nextjs.md", "start/django.md", "start/postgres.md", "start/board-tutorial.md",
-	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md", "clients/javascript-server.md",
-	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md", "clients/phones.md",
+	"clients/javascript.md", "clients/react.md", "clients/python.md", "clients/backend-libraries.md",
+	"clients/http-bridge.md",
 	"build/choosing.md", "build/sync.md", "build/pubsub.md", "build/calls.md",
 	"build/http-procedures.md", "build/recovery.md", "build/presence.md", "build/history.md",
 	"build/retained-events.md", "build/streams.md", "build/outbox.md",

@@ -1,4 +1,4 @@
-// The handler of docs/clients/javascript-server.md, called by a real node.
+// The handler of docs/clients/backend-libraries.md, called by a real node.
 import assert from "node:assert/strict";
 import {randomBytes} from "node:crypto";
 import {writeFileSync} from "node:fs";
@@ -17,7 +17,7 @@ test("a node logs in, authorizes and calls through the handler", {timeout: 120_0
   const rooms = new Set(["red", "blue"]);
   const isMember = t.mock.fn((/** @type {string} */ room, /** @type {string} */ user) => user === "ann" && rooms.has(room));
   const variables = {live: createBackend({httpSecret}), WampError, isMember, findUserByKey: (/** @type {string} */ key) => (key ?? "key") === "key" && "ann"};
-  const handler = await manualExample("../clients/javascript-server.md", 0, variables, "handler");
+  const handler = await manualExample("../clients/backend-libraries.md", 0, variables, "handler");
 
   const url = await serveHandler(t, async (request) => {
     new Webhook(httpSecret).verify(await request.clone().text(), Object.fromEntries(request.headers));

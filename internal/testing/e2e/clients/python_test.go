@@ -103,7 +103,7 @@ func TestClientsPythonFastAPI(t *testing.T) {
 	wheel := writeWheel(t)
 	c := e2e.StartCluster(t, 3)
 	dir, python := pipInstall(t, wheel)
-	writePythonExample(t, "clients/python-web.md", "", dir+"/shop.py", c)
+	writePythonExample(t, "clients/python.md", "FastAPI", dir+"/shop.py", c)
 	address := ports.Address(t)
 	_, port, _ := net.SplitHostPort(address)
 	service := e2e.StartSubscriber(t, "uvicorn", dir, python,

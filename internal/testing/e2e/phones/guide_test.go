@@ -25,7 +25,7 @@ import (
 var furtherClients = flag.String("clients",
 	"", "the commands of further clients for TestGuideClients, separated by commas")
 
-const guide = "clients/phones.md"
+const guide = "clients/http-bridge.md"
 
 var examples = e2e.Path("docs/examples/phones")
 

@@ -23,7 +23,7 @@ import {
   useNode,
   values,
 } from "./helpers";
-// manual.mjs extracts these four modules from docs/clients/react.md and docs/clients/vue-svelte.md.
+// manual.mjs extracts these four modules from docs/clients/react.md.
 import {App} from "./manual/setup";
 import {syncedStore} from "./manual/svelte";
 import {useInvalidation} from "./manual/tanstack";
