@@ -18,7 +18,7 @@ var guidePages = []string{
 	"build/choosing.md", "build/sync.md", "build/pubsub.md", "build/calls.md",
 	"build/http-procedures.md", "build/recovery.md", "build/presence.md", "build/history.md",
 	"build/retained-events.md", "build/streams.md", "build/outbox.md",
-	"build/tracing.md", "build/testing-applications.md",
+	"build/tenants.md", "build/tracing.md", "build/testing-applications.md",
 	"security/authentication.md", "security/tokens.md", "security/authorization.md", "security/withdrawing-access.md",
 	"reference/clients.md", "reference/errors.md", "reference/serialization.md", "reference/postgres.md",
 }

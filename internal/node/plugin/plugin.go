@@ -15,7 +15,7 @@ import (
 )
 
 // ABIVersion is the version of the interface between router and plugins.
-// docs/build/plugins.md describes it.
+// docs/internals/plugin-abi.md describes it.
 const ABIVersion = 1
 
 // The limits of an instance.

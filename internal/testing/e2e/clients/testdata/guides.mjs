@@ -141,6 +141,18 @@ const tests = {
       await publish("live");
       await expectOutput(page, ["inserted"], ["live"]);
     },
+
+    async "a renamed topic gets the history and the live events"() {
+      const publisher = await connect();
+      await publisher.publish("app.room.help", ["stored"]);
+      await run("build/pubsub.md", "Renaming a topic", {backend: await connect()});
+      await publisher.publish("app.room.help", ["live"]);
+
+      const texts = [];
+      await (await connect()).subscribe("app.room.support", ({args}) => texts.push(args[0]), {last: 50});
+      await until(() => texts.length >= 2, "the forwarded events");
+      assert.deepEqual(texts, ["stored", "live"]);
+    },
   },
 
   authentication: {
