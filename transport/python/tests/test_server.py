@@ -168,7 +168,7 @@ async def test_node_logs_in_authorizes_and_calls_through_the_handler_of_the_manu
         "find_user_by_key": {"key": "ann"}.get,
     }
     page = (Path(__file__).parents[3] / "docs" / "clients" / "backend-libraries.md").read_text("utf-8")
-    section = page.split("## Backends without a connection")[1]
+    section = page.split("## Python")[1]
     exec(section.split("```python")[1].split("```")[0], example)
 
     url = serve(example["handle"])

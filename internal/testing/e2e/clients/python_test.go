@@ -55,12 +55,12 @@ func writeWheel(t *testing.T) string {
 	return wheel
 }
 
-// writePythonExample saves the first program below a heading of a guide, with the addresses of a
-// cluster's first two nodes.
-func writePythonExample(t *testing.T, guide, heading, path string, c *e2e.Cluster) {
+// writePythonExample saves a program of the guide, with the addresses of a cluster's first two
+// nodes.
+func writePythonExample(t *testing.T, program, path string, c *e2e.Cluster) {
 	t.Helper()
 	addresses := strings.NewReplacer("127.0.0.1:8080", c.Nodes[0].Client, "127.0.0.1:8081", c.Nodes[1].Client)
-	testutil.WriteFile(t, path, addresses.Replace(e2e.GuideBlocks(t, guide, heading, "python")[0]))
+	testutil.WriteFile(t, path, addresses.Replace(program))
 }
 
 // TestClientsPythonPackage installs the wheel and a git URL. Each has to route an event and a call,
@@ -85,7 +85,7 @@ git -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false com
 				dir,
 				"find kleeblatt -type f | sort | xargs sha256sum; grep . kleeblatt-*.dist-info/METADATA | grep -v -e ^Metadata-Version -e ^Import-Name | sort",
 			))
-		writePythonExample(t, "clients/python.md", "", dir+"/example.py", c)
+		writePythonExample(t, e2e.GuideBlocks(t, "clients/python.md", "", "python")[0], dir+"/example.py", c)
 		if got, want := e2e.Shell(t, dir, python+" -W error example.py")+"\n",
 			e2e.GuideBlocks(t, "clients/python.md", "", "text")[0]; got != want {
 			t.Errorf("installed from %s, the example printed %q, want %q", requirement, got, want)
@@ -103,7 +103,7 @@ func TestClientsPythonFastAPI(t *testing.T) {
 	wheel := writeWheel(t)
 	c := e2e.StartCluster(t, 3)
 	dir, python := pipInstall(t, wheel)
-	writePythonExample(t, "clients/python.md", "FastAPI", dir+"/shop.py", c)
+	writePythonExample(t, e2e.ReadFile(t, e2e.Path("docs/examples/python/shop.py")), dir+"/shop.py", c)
 	address := ports.Address(t)
 	_, port, _ := net.SplitHostPort(address)
 	service := e2e.StartSubscriber(t, "uvicorn", dir, python,
@@ -160,7 +160,7 @@ func TestClientsPythonDevice(t *testing.T) {
 		"anonymous: backend\nunlisted_roles: allow\n"
 	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", config))
 	dir, python := pipInstall(t, wheel)
-	writePythonExample(t, "clients/python.md", "A device", dir+"/meter.py", c)
+	writePythonExample(t, e2e.ReadFile(t, e2e.Path("docs/examples/python/meter.py")), dir+"/meter.py", c)
 	testutil.WriteFile(t, dir+"/meter.key", "4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510\n")
 	device := e2e.StartSubscriber(t, "meter.py", dir, python, "meter.py")
 	e2e.Eventually(t, "a stored reading", func() bool {

@@ -145,9 +145,10 @@ func TestGuideQuotesTheSSEReaders(t *testing.T) {
 	oneLine := func(code string) string { return strings.Join(strings.Fields(code), " ") }
 	source := oneLine(e2e.ReadFile(t, "testdata/sse.mjs") + e2e.ReadFile(t, "testdata/sse.py"))
 
-	_, section, _ := strings.Cut(e2e.ReadFile(t, e2e.Path("docs/clients/http-bridge.md")), "\n## Libraries\n")
+	const heading = "Libraries for server-sent events"
+	_, section, _ := strings.Cut(e2e.ReadFile(t, e2e.Path("docs/clients/http-bridge.md")), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	quotes := e2e.GuideBlocks(t, "clients/http-bridge.md", "Libraries", "js")
+	quotes := e2e.GuideBlocks(t, "clients/http-bridge.md", heading, "js")
 	for _, match := range regexp.MustCompile("`([^`\n ]*[( ][^`\n]*[)}])`").FindAllStringSubmatch(section, -1) {
 		quotes = append(quotes, match[1])
 	}

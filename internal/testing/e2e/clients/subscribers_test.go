@@ -94,21 +94,13 @@ func thirdPartySubscribers(t *testing.T, first, second string) []*e2e.Subscriber
 	if python == "" {
 		t.Skip("set KLEEBLATT_PYTHON")
 	}
-	page, err := os.ReadFile(e2e.Path("docs/clients/third-party-clients.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	addresses := strings.NewReplacer("127.0.0.1:8080", first, "127.0.0.1:8081", second)
 	var subscribers []*e2e.Subscriber
-	for _, e := range []struct{ language, program, file string }{
-		{"js", node, "orders.mjs"}, {"python", python, "orders.py"},
+	for _, e := range []struct{ program, file, code string }{
+		{node, "orders.mjs", e2e.ReadFile(t, e2e.Path("docs/examples/autobahn/orders.mjs"))},
+		{python, "orders.py", e2e.GuideBlocks(t, "clients/third-party-clients.md", "", "python")[0]},
 	} {
-		_, rest, _ := strings.Cut(string(page), "```"+e.language+"\n")
-		code, _, ok := strings.Cut(rest, "```")
-		if !ok {
-			t.Fatalf("the page has no example in %s", e.language)
-		}
-		testutil.WriteFile(t, filepath.Join(dir, e.file), addresses.Replace(code))
+		testutil.WriteFile(t, filepath.Join(dir, e.file), addresses.Replace(e.code))
 		subscribers = append(subscribers, e2e.StartSubscriber(t, e.file, dir, e.program, e.file))
 	}
 	return subscribers

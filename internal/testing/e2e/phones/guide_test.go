@@ -29,16 +29,6 @@ const guide = "clients/http-bridge.md"
 
 var examples = e2e.Path("docs/examples/phones")
 
-func TestGuideQuotesTheJavaClient(t *testing.T) {
-	withoutIndentation := func(code string) string { return strings.Join(strings.Fields(code), " ") }
-	source := withoutIndentation(e2e.ReadFile(t, examples+"/Room.java"))
-	for _, block := range e2e.GuideBlocks(t, guide, "", "java") {
-		if !strings.Contains(source, withoutIndentation(block)) {
-			t.Errorf("Room.java lacks:\n%s", block)
-		}
-	}
-}
-
 func run(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(e2e.NeedProgram(t, program), args...)

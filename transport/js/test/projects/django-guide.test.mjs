@@ -1,10 +1,10 @@
-// Runs the page and the PostgreSQL section of docs/start/django.md. http-guide.test.mjs covers publishing after the commit.
+// Runs the page and the PostgreSQL section of docs/start/django.md, with docs/examples/django. http-guide.test.mjs covers publishing after the commit.
 import assert from "node:assert/strict";
 import {join} from "node:path";
 import {test} from "node:test";
 import {startCluster} from "../../kleeblatt-testing.js";
 import {until} from "../helpers.mjs";
-import {blockWith, createDatabase, editFile, saveFiles} from "./guides.mjs";
+import {blockWith, copyExample, createDatabase, editFile} from "./guides.mjs";
 import {createProject} from "./helpers.mjs";
 
 const guide = "django.md";
@@ -13,7 +13,7 @@ const {url, bash, shell, psql} = await createDatabase(project, "django");
 
 /** Follows the guide, and returns Django's address. @param {import("node:test").TestContext} t */
 async function startApplication(t) {
-  saveFiles(guide, project);
+  copyExample("django", guide, project);
   editFile(project, "rooms/live.py", /def revoke_login.*\n.*/, "from .events import revoke_login");
 
   await shell("python manage.py makemigrations rooms");

@@ -1,7 +1,7 @@
 // Helpers for the tests that follow a guide in docs/start.
 import assert from "node:assert/strict";
-import {cpSync, mkdirSync, readFileSync, writeFileSync} from "node:fs";
-import {dirname, join} from "node:path";
+import {cpSync, readFileSync, writeFileSync} from "node:fs";
+import {join} from "node:path";
 import {startCluster} from "../../kleeblatt-testing.js";
 
 /** @typedef {Awaited<ReturnType<typeof import("./helpers.mjs").createProject>>} Project */
@@ -25,12 +25,9 @@ function filesOf(page) {
   });
 }
 
-/** Saves the files that a guide shows. @param {string} page @param {Project} project */
-export function saveFiles(page, {directory}) {
-  for (const {path, code} of filesOf(page)) {
-    mkdirSync(dirname(join(directory, path)), {recursive: true});
-    writeFileSync(join(directory, path), code);
-  }
+/** Returns a file of docs/examples. @param {string} path */
+export function exampleFile(path) {
+  return readFileSync(new URL(`../../../../docs/examples/${path}`, import.meta.url), "utf8");
 }
 
 /** Copies an example of docs/examples, and checks that a guide shows its files as they are. @param {string} name @param {string} page @param {Project} project */

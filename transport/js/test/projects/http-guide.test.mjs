@@ -1,4 +1,4 @@
-// Runs the code of docs/start/http-backend.md and docs/start/django.md. PHP and Django have only one worker.
+// Runs the code of docs/start/http-backend.md and docs/start/django.md, with their files in docs/examples. PHP and Django have only one worker.
 import assert from "node:assert/strict";
 import {readFileSync, writeFileSync} from "node:fs";
 import {join} from "node:path";
@@ -7,14 +7,14 @@ import {SignedOut, uriComponent} from "../../kleeblatt.js";
 import {open, until} from "../helpers.mjs";
 import {bridgeUrl, freeUrl} from "../http.mjs";
 import {authorizerCall, signedRequest} from "../webhooks.mjs";
-import {codeBlocks, responds, setUpScript, startNodes} from "./guides.mjs";
+import {codeBlocks, exampleFile, responds, setUpScript, startNodes} from "./guides.mjs";
 import {createProject} from "./helpers.mjs";
 
 const otherSecret = `whsec_${"A".repeat(32)}`;
 const backends = [
-  {language: "php", guide: "http-backend.md", files: ["live.php", "removed.php", "logout.php"], command: 'env -i "$(which php)" -S 127.0.0.1:$PORT index.php'},
-  {language: "ruby", guide: "http-backend.md", files: ["live.rb", "removed.rb", "logout.rb"], command: "rackup -o 127.0.0.1 -p $PORT"},
-  {language: "python", guide: "django.md", files: ["rooms/live.py", "rooms/members.py"], command: '"$DJANGO_PYTHON" -m gunicorn --preload --no-control-socket -b 127.0.0.1:$PORT website'},
+  {language: "php", guide: "http-backend.md", example: "http-backend", files: ["live.php"], snippets: ["removed.php", "logout.php"], command: 'env -i "$(which php)" -S 127.0.0.1:$PORT index.php'},
+  {language: "ruby", guide: "http-backend.md", example: "http-backend", files: ["live.rb"], snippets: ["removed.rb", "logout.rb"], command: "rackup -o 127.0.0.1 -p $PORT"},
+  {language: "python", guide: "django.md", example: "django", files: ["rooms/live.py", "rooms/members.py"], snippets: [], command: '"$DJANGO_PYTHON" -m gunicorn --preload --no-control-socket -b 127.0.0.1:$PORT website'},
 ];
 const projects = [];
 for (const backend of backends) projects.push({...backend, project: await createProject("http-guide")});
@@ -33,7 +33,7 @@ async function logIn(site, user) {
   return {ticket, logOut: () => fetch(`${site}/api/logout`, {method: "POST", headers})};
 }
 
-for (const {language, guide, files, command, project} of projects) {
+for (const {language, guide, example, files, snippets, command, project} of projects) {
   test(`a backend in ${language}`, {timeout: 300_000}, async (t) => {
     const write = (/** @type {string} */ name, /** @type {string} */ text) => writeFileSync(join(project.directory, name), text);
     const members = [["red", "ann"], ["grün+a.b", "ann"], ["red", "bob"]];
@@ -50,7 +50,8 @@ for (const {language, guide, files, command, project} of projects) {
 
     const cluster = await startNodes(t, project.directory);
     const withNodes = (/** @type {string} */ code) => code.replace(/http:\/\/127\.0\.0\.1:808(\d)\b/g, (_, node) => bridgeUrl(cluster.nodes[node]));
-    for (const [i, file] of files.entries()) write(file, withNodes(codeBlocks(guide, language)[i]));
+    for (const file of files) write(file, withNodes(exampleFile(`${example}/${file}`)));
+    for (const [i, file] of snippets.entries()) write(file, withNodes(codeBlocks(guide, language)[i]));
 
     const server = await project.start(t, ["bash", "-ec", `${withNodes(setUp)} PORT=${new URL(site).port}; ${command}`]);
     const openTab = (/** @type {{ticket: () => Promise<string>}} */ {ticket}) => open(t, {url: cluster.urls[2], auth: {ticket}});

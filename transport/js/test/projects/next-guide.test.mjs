@@ -1,14 +1,14 @@
-// Runs the code of docs/start/nextjs.md in Chromium. .ci/backend-guides provides an empty PostgreSQL database.
+// Follows docs/start/nextjs.md, and runs docs/examples/nextjs in Chromium. .ci/backend-guides provides an empty PostgreSQL database.
 import assert from "node:assert/strict";
-import {mkdirSync, readFileSync, writeFileSync} from "node:fs";
+import {readFileSync, writeFileSync} from "node:fs";
 import {createRequire} from "node:module";
-import {dirname, join} from "node:path";
+import {join} from "node:path";
 import {test} from "node:test";
 import {parseEnv} from "node:util";
 import {open, until} from "../helpers.mjs";
 import {freeUrl} from "../http.mjs";
 import {signedRequest} from "../webhooks.mjs";
-import {codeBlocks, responds, setUpScript, startNodes} from "./guides.mjs";
+import {copyExample, responds, setUpScript, startNodes} from "./guides.mjs";
 import {createProject, onlyLoopback} from "./helpers.mjs";
 
 assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run .ci/backend-guides");
@@ -20,11 +20,7 @@ const site = await freeUrl();
 
 /** Follows the guide. @param {import("node:test").TestContext} t */
 async function startApplication(t) {
-  for (const code of codeBlocks(guide, "tsx?")) {
-    const path = join(project.directory, code.slice("// ".length, code.indexOf("\n")));
-    mkdirSync(dirname(path), {recursive: true});
-    writeFileSync(path, code);
-  }
+  copyExample("nextjs", guide, project);
 
   await project.run("psql", "--set=ON_ERROR_STOP=1", "--file=schema.sql");
   await project.run("bash", "-ec", setUpScript(guide, site));

@@ -19,6 +19,7 @@ const read = (/** @type {string} */ path) => readFileSync(join(project.directory
 const load = createRequire(join(project.directory, "build/index.js"));
 
 copyExample("postgres", guide, project);
+assert(read("schema.sql").includes(blockWith(guide, "CREATE TRIGGER")), "the guide's trigger is not in schema.sql");
 await project.run("tsc");
 await shell(blockWith(guide, "init deploy"));
 await shell(blockWith(guide, "postgres-schema"));
