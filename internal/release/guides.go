@@ -13,12 +13,12 @@ import (
 var guidePages = []string{
 	"start/wamp.md", "start/guarantees.md", "start/installation.md", "start/production.md",
 	"start/http-backend.md", "start/nextjs.md", "start/django.md", "start/postgres.md", "start/board-tutorial.md",
-	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md", "clients/javascript-server.md",
-	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md", "clients/phones.md",
-	"build/choosing.md", "build/sync.md", "build/pubsub.md", "build/calls.md", "build/services.md",
+	"clients/javascript.md", "clients/react.md", "clients/python.md", "clients/backend-libraries.md",
+	"clients/http-bridge.md",
+	"build/choosing.md", "build/sync.md", "build/pubsub.md", "build/calls.md",
 	"build/http-procedures.md", "build/recovery.md", "build/presence.md", "build/history.md",
-	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md",
-	"build/tracing.md", "build/testing-applications.md",
+	"build/retained-events.md", "build/streams.md", "build/outbox.md",
+	"build/tenants.md", "build/tracing.md", "build/testing-applications.md",
 	"security/authentication.md", "security/tokens.md", "security/authorization.md", "security/withdrawing-access.md",
 	"reference/clients.md", "reference/errors.md", "reference/serialization.md", "reference/postgres.md",
 }
