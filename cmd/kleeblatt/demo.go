@@ -191,6 +191,7 @@ func runDemoNodes(ctx context.Context, nodes []*localNode, hasConfig bool, statu
 			return err
 		}
 		defer stop()
+		defer nodeLogs.isMuted.Store(true) // the nodes would report the end of the command's sessions
 	}
 
 	due := make(chan *localNode, len(nodes))

@@ -12,4 +12,5 @@ trap 'kill -KILL $backend 2>/dev/null' TERM # Ctrl-C ends the whole example, so 
 
 cp "$example"/page/* "$example/../../../transport/js/kleeblatt.js" .
 echo "open http://127.0.0.1:8000/"
-python -m http.server 8000 --bind 127.0.0.1
+python -m http.server 8000 --bind 127.0.0.1 &
+wait $!
