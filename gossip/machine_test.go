@@ -613,7 +613,7 @@ func TestRetire(t *testing.T) {
 	goodbye := appendShutdownNotice(nil, "a", incarnation(1), 1)
 	s.up("c", incarnation(6), 0)
 
-	s.want("goodbye", s.control("b", goodbye), "hide a", "unroute a x", "a is hidden", "gone a@1.1", "a is buried",
+	s.want("goodbye", s.control("b", goodbye), "hide a", "unroute a x", "a is hidden", "gone a@1.1", "a is left",
 		"→a heads a@1.1:0†", "→c retire a@1.1 at 1")
 	s.want("twice", s.control("b", goodbye))
 	s.want("its delta", s.control("b", deltaOf("a", a, 0)))
@@ -626,7 +626,7 @@ func TestRetire(t *testing.T) {
 	s.want("its shutdown, learned from a summary",
 		s.control("b",
 			appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "a", Incarnation: incarnation(2)}, true}})),
-		"hide a", "a is hidden", "gone a@2.1", "a is buried", "→a heads a@2.1:0†", "→c retire a@2.1 at 0")
+		"hide a", "a is hidden", "gone a@2.1", "a is left", "→a heads a@2.1:0†", "→c retire a@2.1 at 0")
 
 	s.step(Input{Kind: InPropose, Add: true, Element: "mine"})
 	s.want("we leave", s.step(Input{Kind: InRetire}),

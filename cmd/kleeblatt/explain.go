@@ -262,9 +262,7 @@ func (t *routeTarget) describeReachability() string {
 	switch {
 	case t.State == "self":
 		return "this node"
-	case t.State == "forgotten": // the name of that state in JSON
-		return "purged: not routed to"
-	case t.State == "hidden", t.State == "gone", t.State == "buried":
+	case t.State == "hidden", t.State == "gone", t.State == "purged", t.State == "left":
 		return t.State + ": not routed to"
 	case t.Link == "", t.Link == "none":
 		return t.State

@@ -378,8 +378,8 @@ func TestLateVerdictEnds(t *testing.T) {
 func TestLatePeerIsNamedWithItsCause(t *testing.T) {
 	t.Parallel()
 	for want, inject := range map[string]func(*lateWorld){
-		"node c is late: the link from a to c cannot keep up": func(w *lateWorld) { w.overloadLink() },
-		"node c is late: the process of c is being paused":    func(w *lateWorld) { w.starve(2) },
+		"node c is slow: the link from a to c cannot keep up": func(w *lateWorld) { w.overloadLink() },
+		"node c is slow: the process of c is being paused":    func(w *lateWorld) { w.starve(2) },
 	} {
 		w := newLateWorld(t, config.SkipLatePeers)
 		inject(w)

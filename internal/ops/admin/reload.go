@@ -38,7 +38,7 @@ type NodeReload struct {
 const (
 	ReloadDone    = "reloaded"
 	ReloadFailed  = "failed"  // the node keeps its previous configuration
-	ReloadMissing = "missing" // the node is unreachable, has not responded, or runs too old a release
+	ReloadMissing = "missing" // the node is unreachable, or has not responded
 )
 
 // SettingDifference describes a setting that should be equal on all nodes, but differs.

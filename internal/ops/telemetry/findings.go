@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// These thresholds decide which traffic problems are reported. docs/reference/diagnostics.md lists
+// These thresholds decide which traffic problems are reported. docs/operate/troubleshooting.md lists
 // them.
 const (
 	maxProblemsPerKind = 3

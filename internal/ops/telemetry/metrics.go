@@ -274,7 +274,7 @@ var countersAndGauges = []metric{
 		"kleeblatt_repeats_skipped_total",
 		metricTypeCounter,
 		"",
-		"Publications with x_once that a worker did not deliver to ordinary subscribers, " +
+		"Publications with x_once that a worker did not deliver to plain subscribers, " +
 			"because it recognized them as retries.",
 		workerSum(func(w *WorkerSample) uint64 { return w.Store.Repeats }),
 	},
@@ -303,8 +303,8 @@ var countersAndGauges = []metric{
 		workerSum(func(w *WorkerSample) uint64 { return w.OverloadPauses }),
 	},
 	{"kleeblatt_near_wait_timeouts_total", metricTypeCounter, "",
-		"Waits for near peers or for a session's subscriptions that reached their limit or skipped a peer, " +
-			"so that a request may not have taken effect everywhere.",
+		"Waits for the nodes within 30 ms, or for a session's subscriptions, that timed out or left out a " +
+			"slow node, so that a request may not have taken effect everywhere.",
 		nodeValue(func(s *Sample) uint64 { return s.nearWaitTimeouts() })},
 	{"kleeblatt_stuck_nodes_total", metricTypeCounter, "",
 		"Times that a full link to a peer made no progress, so that publishers stopped waiting for it.",
@@ -349,7 +349,7 @@ var countersAndGauges = []metric{
 			"average batch size.",
 		nodeValue(func(s *Sample) uint64 { return s.Transport.Writes })},
 
-	{"kleeblatt_posts_total", metricTypeCounter, "", "Frames passed between the workers of this node.",
+	{"kleeblatt_posts_total", metricTypeCounter, "", "Messages passed between the workers of this node.",
 		workerSum(func(w *WorkerSample) uint64 { return w.Posts })},
 	{
 		"kleeblatt_loop_busy_seconds_total",
@@ -371,7 +371,8 @@ var countersAndGauges = []metric{
 		"kleeblatt_link_overdue_seconds_total",
 		metricTypeCounter,
 		"node",
-		"Time for which the near peer has owed this node a response for more than 40 ms. Its label names a peer that is being skipped.",
+		"Time for which a peer within 30 ms has owed this node a response for more than 40 ms. Responses to " +
+			"clients stop waiting for a peer that does this often.",
 		perPeer(func(p *cluster.PeerReport) float64 { return p.Overdue.Seconds() }),
 	},
 	{"kleeblatt_relay_out_total", metricTypeCounter, "node", "Frames with client messages sent to the peer.",
@@ -483,11 +484,11 @@ var countersAndGauges = []metric{
 		"kleeblatt_part_version",
 		metricTypeGauge,
 		"owner",
-		"Version of this node's replica of the owner's OR-Set. The routing table is the union of one " +
-			"such set per node.",
+		"Number of changes to the owner's part of the routing table that this node has applied. Each node " +
+			"owns one part.",
 		perORSet(func(p *gossip.PartStatus) uint64 { return p.Version }),
 	},
-	{"kleeblatt_part_entries", metricTypeGauge, "owner", "Entries in the owner's OR-Set.",
+	{"kleeblatt_part_entries", metricTypeGauge, "owner", "Entries in the owner's part of the routing table.",
 		perORSet(func(p *gossip.PartStatus) int { return p.Entries })},
 	{
 		"kleeblatt_gossip_deltas_out_total", metricTypeCounter, "", "Routing table deltas sent.",

@@ -103,7 +103,7 @@ func TestProcessShutdown(t *testing.T) {
 	callee.Close()
 	e2e.ExpectCanceled(t, time.Now(), pending)
 	leaving.AwaitExit()
-	expectGone(t, c, leaving)
+	expectLeft(t, c, leaving)
 	readers.Wait()
 	c.AwaitMesh()
 	leaving.Start()
@@ -126,13 +126,13 @@ func TestProcessDrainTimeout(t *testing.T) {
 	if took := time.Since(over); took > time.Second+e2e.LoadAllowance {
 		t.Errorf("the node exited %v after the drain timeout", took)
 	}
-	expectGone(t, c, leaving)
+	expectLeft(t, c, leaving)
 }
 
-func expectGone(t *testing.T, c *e2e.Cluster, exited *e2e.Node) {
+func expectLeft(t *testing.T, c *e2e.Cluster, exited *e2e.Node) {
 	t.Helper()
 	for _, p := range c.Others(exited) {
-		if state := p.State(exited); state != "gone" {
+		if state := p.State(exited); state != "left" {
 			t.Errorf("the node has exited, but %s sees it as %s", p.Name, state)
 		}
 	}
