@@ -10,7 +10,7 @@ export type Section = {location: string; title: string; text: string; path: stri
 const weights: [RegExp, number][] = [
   [/^index\.html/, 0.1],
   [/^(files\/|CHANGELOG)/, 0.3],
-  [/^(reference\/|operate\/upgrading\.html#|start\/.*-tutorial|examples\/)/, 0.6],
+  [/^(reference\/|operate\/rolling-restarts\.html#upgrade-from|start\/.*-tutorial|examples\/)/, 0.6],
 ];
 
 /** The pages for contributors, and the reports that they link to, are not searched. */

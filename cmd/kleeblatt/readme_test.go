@@ -40,11 +40,11 @@ func TestManualConfig(t *testing.T) {
 	}
 }
 
-// TestManualCommands checks that the reference has a section for each command.
+// TestManualCommands checks that the manual has the synopsis of each command.
 func TestManualCommands(t *testing.T) {
-	text := e2e.ReadFile(t, "../../docs/reference/commands.md")
+	text := e2e.ReadFile(t, "../../docs/operate/command-line.md")
 	for _, c := range commands() {
-		if !strings.Contains(text, "\n## "+c.name+"\n") {
+		if !strings.Contains(text, "\nkleeblatt "+c.name+" ") && !strings.Contains(text, "\nkleeblatt "+c.name+"\n") {
 			t.Errorf("the manual does not name %s", c.name)
 		}
 	}

@@ -8,6 +8,6 @@
 //	Options ─▶ New, NewForContainers or NewFromCrossbar ─▶ Setup{Nodes, Files} ─▶ Setup.Write
 //
 // The files kleeblatt.yaml and nginx.conf in this directory are the templates. The latter is also
-// the example of docs/operate/reverse-proxies.md, which the tests in internal/testing/e2e/proxies
+// docs/examples/proxies/nginx.conf, which the tests in internal/testing/e2e/proxies
 // run in front of real nodes.
 package scaffold

@@ -3,7 +3,6 @@ package scaffold
 import (
 	"net/netip"
 	"os"
-	"strings"
 	"testing"
 )
 
@@ -16,12 +15,11 @@ func TestManualShowsTheNginxConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/operate/reverse-proxies.md")
+	example, err := os.ReadFile("../../../docs/examples/proxies/nginx.conf")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if conf := renderNginx(clientAddresses(nodes), "app.example"); conf != nginxTemplate ||
-		!strings.Contains(string(page), "```nginx\n"+conf+"```\n") {
-		t.Errorf("docs/operate/reverse-proxies.md and nginx.conf must both have this text:\n%s", conf)
+	if conf := renderNginx(clientAddresses(nodes), "app.example"); conf != nginxTemplate || string(example) != conf {
+		t.Errorf("docs/examples/proxies/nginx.conf and nginx.conf must both have this text:\n%s", conf)
 	}
 }

@@ -70,7 +70,7 @@ func TestChoiceProperties(t *testing.T) {
 	}
 }
 
-// TestSharesOfUnequalZones checks the figures in docs/operate/zones-and-regions.md.
+// TestSharesOfUnequalZones checks the figures in docs/operate/lost-nodes.md.
 func TestSharesOfUnequalZones(t *testing.T) {
 	const items = 50_000
 	for zones, want := range map[string]float64{"aabbcc": 0.33, "aaaabc": 0.53, "aaaaab": 1} {

@@ -50,7 +50,7 @@ func StartProxy(t *testing.T, address, name, conf string, args ...string) Proces
 // with those of the nodes.
 func NginxConfig(t *testing.T, nodes []*Node) string {
 	t.Helper()
-	conf := GuideBlocks(t, "operate/reverse-proxies.md", "nginx", "nginx")[0]
+	conf := ReadFile(t, Path("docs/examples/proxies/nginx.conf"))
 	for i := range 3 {
 		example := fmt.Sprintf("10.0.0.%d:8080", i+1)
 		if !strings.Contains(conf, example) {

@@ -11,7 +11,7 @@ import (
 
 // pagesAboutReleases may name any release: the upgrade notes, and the measurements.
 var pagesAboutReleases = []string{
-	"docs/CHANGELOG.md", "docs/operate/upgrading.md",
+	"docs/CHANGELOG.md", "docs/operate/rolling-restarts.md",
 	"docs/internals/performance.md", "docs/internals/evaluation.md",
 }
 

@@ -12,9 +12,6 @@ const maxCodeColumns = 100
 
 func TestPageCodeWidth(t *testing.T) {
 	for _, page := range files(t, func(path string) bool { return strings.HasSuffix(path, ".md") }) {
-		if page == "docs/reference/commands.md" {
-			continue // it is generated, and quotes the output of --help
-		}
 		for _, number := range wideCodeLines(read(t, page)) {
 			t.Errorf("%s:%d: this line of code has more than %d columns; break it", page, number, maxCodeColumns)
 		}

@@ -14,16 +14,11 @@ var codeWord = regexp.MustCompile(`^--?[a-z]|^/[a-z]|^\{"|://|[_*<>\[\]\\~$]|\w=
 // codePhrases marks the values in help texts that look like ordinary words. A phrase that no text
 // contains has no effect.
 var codePhrases = []string{
-	"`A-Z a-z 0-9 . _ -`", "realm `tenant.a`", "`strict` enforces", "`strict-uri` allows", "`no-passthru` rejects",
-	"`{name: NAME, strict: true, conflict: standby}`", "`realms: {NAME: {strict: true}}`", "or `off` to",
-	"`off` disables",
+	"`A-Z a-z 0-9 . _ -`", "or `off` to", "`off` disables",
 	"under `users`", "under `roles`", "`match` is `exact`, `prefix` or `wildcard`", "`allow` (everything",
 	"`refuse` (nothing", "`on` returns", "`accepted` returns", "`disconnect` (close", "`drop` (drop", "`unix` uses",
 	"`tcp` uses", "`srv+NAME`", "`file:PATH`", "`#` starts", "`replicate` copies", "`query` fetches",
-	"`NAME full TOKEN`",
-	"`NAME read-only TOKEN`", "`goodbye` sends", "`close` only", "`auto` uses `close`", "`man -l -`", "`kill -HUP`",
-	"`hello` means `\"hello\"`",
-	"`plugin test` runs", "`plugin new` creates",
+	"`NAME full TOKEN`", "`NAME read-only TOKEN`", "`goodbye` sends", "`close` only", "`auto` uses `close`",
 }
 
 // prose converts plain help text to one line of Markdown.
@@ -119,7 +114,7 @@ func TestFormatting(t *testing.T) {
 			sentence("see --data (or /livez), tenant.* and `a_b c_d`"),
 			"See `--data` (or `/livez`), `tenant.*` and `a_b c_d`.",
 		},
-		{sentence("as with kill\n-HUP"), "As with `kill -HUP`."},
+		{sentence("a role, or off\nto reject them"), "A role, or `off` to reject them."},
 		{sentence("text or json"), "text or json."},
 		{sentence("debug, info or warn."), "debug, info or warn."},
 		{row("a|b", "c"), "| a\\|b | c |\n"},

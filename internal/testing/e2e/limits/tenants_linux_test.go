@@ -281,11 +281,11 @@ func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
 }
 
 func TestEveryPoolOfTheManualIsAbused(t *testing.T) {
-	manual, err := os.ReadFile(e2e.Path("docs/operate/resource-limits.md"))
+	manual, err := os.ReadFile(e2e.Path("docs/reference/limits.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(manual), "\n### Pools\n")
+	_, section, _ := strings.Cut(string(manual), "\n## Pools\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	rows := regexp.MustCompile(`(?m)^\| (.+?) \|`).FindAllStringSubmatch(section, -1)
 	if len(rows) < 2 {

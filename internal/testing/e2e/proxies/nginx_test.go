@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,22 +29,13 @@ type proxied struct {
 	timeoutStatus int // the status after a node's timeout, if it is not 504
 }
 
-// edited returns the proxy configuration from docs/operate/reverse-proxies.md. words are pairs of a
-// text and its replacement.
-func edited(t *testing.T, language string, words ...string) string {
+// edited returns a file of docs/examples/proxies. words are pairs of a text and its replacement.
+func edited(t *testing.T, name string, words ...string) string {
 	t.Helper()
-	b, err := os.ReadFile(e2e.Path("docs/operate/reverse-proxies.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(b), "```"+language+"\n")
-	conf, _, ok := strings.Cut(rest, "```")
-	if !ok {
-		t.Fatalf("docs/operate/reverse-proxies.md has no configuration of %s", language)
-	}
+	conf := e2e.ReadFile(t, e2e.Path("docs/examples/proxies/"+name))
 	for i := 0; i < len(words); i += 2 {
 		if !strings.Contains(conf, words[i]) {
-			t.Fatalf("the configuration in docs/operate/reverse-proxies.md lacks %q", words[i])
+			t.Fatalf("docs/examples/proxies/%s lacks %q", name, words[i])
 		}
 		conf = strings.ReplaceAll(conf, words[i], words[i+1])
 	}
@@ -71,7 +61,7 @@ func nginxWith(t *testing.T, conf string) *proxied {
 func haproxy(t *testing.T, nodes []*e2e.Node, options string) *proxied {
 	t.Helper()
 	address := ports.Address(t)
-	conf := edited(t, "haproxy",
+	conf := edited(t, "haproxy.cfg",
 		"bind :80", "bind "+address+"\n    log stdout format raw daemon\n    option httplog",
 		"10.0.0.1:8080", nodes[0].Client+options,
 		"10.0.0.2:8080", nodes[1].Client+options)

@@ -51,7 +51,7 @@ func caddy(t *testing.T, a, b *e2e.Node) *proxied {
 	t.Helper()
 	address := ports.Address(t)
 	host, port, _ := net.SplitHostPort(address)
-	conf := edited(t, "caddyfile",
+	conf := edited(t, "Caddyfile",
 		"    log {", "    admin off\n    log {",
 		"app.example {", fmt.Sprintf("http://:%s {\n    bind %s\n    log {\n        output stderr\n    }", port, host),
 		"10.0.0.1:8080", a.Client,
@@ -96,10 +96,11 @@ LogFormat "%%h %%r %%>s" combined
 	}
 	t.Cleanup(func() { os.RemoveAll(public) })
 	down := filepath.Join(public, "kleeblatt-down")
-	testutil.WriteFile(t, down, e2e.GuideBlocks(t, guide, "Apache", "http")[0])
+	testutil.WriteFile(t, down, edited(t, "kleeblatt-down"))
 	e2e.Shell(t, public, "chmod -R a+rX .")
 
-	conf += edited(t, "apache", "10.0.0.1:8080", a.Client, "10.0.0.2:8080", b.Client, "/var/www/kleeblatt-down", down)
+	conf += edited(t, "apache.conf",
+		"10.0.0.1:8080", a.Client, "10.0.0.2:8080", b.Client, "/var/www/kleeblatt-down", down)
 	e2e.StartProxy(t, address, "apache2", conf, "-X", "-f")
 	logs := func() string { return e2e.ReadFile(t, dir+"/access.log") + e2e.ReadFile(t, dir+"/error.log") }
 	return &proxied{t: t, address: address, logs: logs, timeoutStatus: http.StatusBadGateway}

@@ -1,5 +1,5 @@
-// Package releases tests the two promises of docs/operate/upgrading.md. This version must open the
-// stored data of every release, but shares a cluster only with the last one.
+// Package releases tests the two promises of docs/operate/rolling-restarts.md. This version must
+// open the stored data of every release, but shares a cluster only with the last one.
 //
 // The tests of mixed clusters build the last release from the git history. The data of every
 // release is in testdata, as its binary wrote it in the same tests. After adding a release to
