@@ -16,7 +16,7 @@ func TestClientsGuides(t *testing.T) {
 	t.Parallel()
 	dir, node := javaScript(t)
 	for _, e := range []struct{ mode, page, heading string }{
-		{"open", "build/history.md", "Event history"},
+		{"open", "operate/migrating-from-crossbar.md", "Event history"},
 		{"history", "build/history.md", "History per topic"},
 		{"authentication", "security/authentication.md", "Authenticators"},
 		{"authorization", "security/authorization.md", "Authorizers"},

@@ -74,7 +74,7 @@ const tests = {
     async "retained events and history"() {
       const session = await connect();
       await expectOutput(await run("build/retained-events.md", "Retaining an event", {publisher: await connect(), subscriber: session}), [21.5, true]);
-      const history = async () => (await run("build/history.md", "Event history", {session})).logged.map(([, order]) => order.item);
+      const history = async () => (await run("operate/migrating-from-crossbar.md", "Event history", {session})).logged.map(([, order]) => order.item);
       await until(async () => `${await history()}` === "tea", "a history of one event");
       await session.publish("com.shop.orders", [{item: "milk"}]);
       await until(async () => `${await history()}` === "milk,tea", "a history of two events");
