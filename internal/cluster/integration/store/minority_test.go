@@ -270,3 +270,42 @@ func TestSearchDoesNotWaitForAnIdleLink(t *testing.T) {
 		}
 	}
 }
+
+// The subscriber has stopped waiting for the first node, and has got event 2, when event 1 is
+// repeated.
+func TestOnlyTheOriginalOfALateRepeatCausesANotice(t *testing.T) {
+	t.Parallel()
+	for _, precedesSubscription := range []bool{true, false} {
+		w := newResumeWorld(t, 1, "a", "b", "c")
+		pub := &oncePublisher{w: w}
+		pub.connect("a")
+		if precedesSubscription {
+			pub.publish("t", 1)
+		}
+		sub := w.subscriber("c", "t")
+
+		w.Isolated["a"] = true
+		if precedesSubscription {
+			pub.publish("other", 2)
+		} else {
+			pub.publish("t", 2)
+		}
+		pub.connect("b")
+		pub.publish("t", 3)
+		w.Advance(3 * time.Second)
+		sub.has("3")
+
+		pub.connect("c")
+		pub.repeat("t", map[bool]int{true: 1, false: 2}[precedesSubscription], 8*time.Second)
+		w.Advance(time.Second)
+		sub.has("3")
+
+		w.Isolated["a"] = false
+		w.Advance(10 * time.Second)
+		if precedesSubscription {
+			sub.has("3")
+		} else {
+			sub.has("3", "out_of_order a t")
+		}
+	}
+}
