@@ -91,20 +91,19 @@ func (b *Broker) isRepeatFromEarlierSession(slot uint32, f *wire.Frame) bool {
 // retained a later value counts as older than that one. Otherwise a client that has got that value
 // in an earlier session would take the retry for news, and go back.
 func (b *Broker) versionOf(slot uint32, f *wire.Frame, o *codec.Options) uint64 {
-	realm := b.core.Sessions.BySlot[slot].Realm
-	if f.Flags&wire.FlagOnceSequence != 0 && f.Filter.Has == 0 {
-		e := realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
-
-		// A session sends its publications in order, so only another one can have a later value.
-		mayFollow := e != nil && e.Publisher != f.From.Session && e.Filter.Has == 0
-		if mayFollow && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once) {
-			return e.Clock - 1
-		}
+	version := b.core.Config.Realms.NextVersion(b.core.Now)
+	if f.Flags&wire.FlagOnceSequence == 0 {
+		return version
+	}
+	if o.Has&codec.OptRepeat != 0 {
+		version = b.versionOfRepeat(slot, f, route.VersionBefore(version, min(o.Repeat, maxRepeatMillis)))
 	}
 
-	version := b.core.Config.Realms.NextVersion(b.core.Now)
-	if f.Flags&wire.FlagOnceSequence != 0 && o.Has&codec.OptRepeat != 0 {
-		return b.versionOfRepeat(slot, f, route.VersionBefore(version, min(o.Repeat, maxRepeatMillis)))
+	// A session sends its publications in order, so only another one can have a later value.
+	e := b.core.Sessions.BySlot[slot].Realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
+	mayFollow := e != nil && e.Publisher != f.From.Session && e.Filter.Has == 0 && f.Filter.Has == 0
+	if mayFollow && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once) {
+		return min(version, e.Clock-1)
 	}
 	return version
 }

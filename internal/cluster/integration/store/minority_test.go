@@ -309,3 +309,37 @@ func TestOnlyTheOriginalOfALateRepeatCausesANotice(t *testing.T) {
 		}
 	}
 }
+
+// A subscriber that has the second of three values must not go back when all are repeated.
+func TestRepeatOfAnOutdatedValueKeepsItsAge(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	early, late := w.session("a", 0), w.session("b", 0)
+	w.Advance(5 * time.Second)
+	pub := &oncePublisher{w: w, options: codec.Dict{{Key: "retain", Value: true}}}
+	pub.connect("a")
+	versionOf := func(s *session, value uint64) uint64 {
+		w.Advance(time.Second)
+		i := slices.IndexFunc(s.messages, func(m []any) bool { return len(m) > 4 && m[4].([]any)[0] == value })
+		return lookup(s.messages[i][3], wamp.DetailVersion).(uint64)
+	}
+	follow := func(s *session) {
+		s.await(s.ask(wamp.Subscribe, codec.Dict{{Key: wamp.OptionCorrections, Value: true}}, "t"))
+	}
+
+	follow(early)
+	pub.publish("t", 1)
+	w.Advance(time.Second)
+	pub.publish("t", 2)
+	second := versionOf(early, 2)
+	pub.publish("t", 3)
+	w.Advance(time.Second)
+
+	follow(late)
+	pub.connect("b")
+	pub.repeat("t", 1, 4*time.Second)
+
+	if first := versionOf(late, 1); first >= second {
+		t.Errorf("the repeat of the first value has the version %d, and the second value %d", first, second)
+	}
+}
