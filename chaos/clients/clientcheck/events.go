@@ -295,7 +295,7 @@ func (c *Checker) missingEvents(h *handler) (found []string) {
 
 		latest = p
 		switch {
-		case h.has(p) || !c.isRequired(h, p) || h.hasNewerValue(p):
+		case h.has(p) || !c.isRequired(h, p) || c.hasNewerValue(h, p):
 		case c.isOwedLikeTwin(h, p):
 			missingBesideTwin = append(missingBesideTwin, p.number)
 		default:
@@ -321,14 +321,16 @@ func (c *Checker) missingEvents(h *handler) (found []string) {
 
 // hasNewerValue reports whether a handler with get_retained skips a publication as outdated. It has
 // got a later one as the retained event, or an earlier one whose retry has followed the publication.
-func (h *handler) hasNewerValue(p *publication) bool {
+// A later one can also overtake it in an outage, unless the two have an order.
+func (c *Checker) hasNewerValue(h *handler, p *publication) bool {
 	return h.option("get_retained") == true && slices.ContainsFunc(h.deliveries, func(d delivery) bool {
 		value := d.publication
 		if value.topic() != p.topic() {
 			return false
 		}
 		if value.issuedAt > p.issuedAt {
-			return d.isRetained
+			isDelayed := slices.ContainsFunc(c.outages, period{p.issuedAt, value.issuedAt}.overlaps)
+			return d.isRetained || (isDelayed && !c.mustPrecede(h, p, value))
 		}
 		return value.lastConnection > p.firstConnection
 	})
