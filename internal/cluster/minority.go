@@ -25,6 +25,9 @@ const (
 	replacedCalleeGrace = maxRejoinTime + int64(2*time.Second)
 	// minProbeInterval limits how often a suspect link causes a probe of the others.
 	minProbeInterval = int64(time.Second)
+	// maxProbedPeers is the number of reachable peers above which a node sends no such probes. Their
+	// cost grows with the square of the cluster's size.
+	maxProbedPeers = 5
 
 	// A peer that returns within replacedRetention of the last move learns of the replaced sessions.
 	replacedRetention     = int64(5 * time.Minute)
@@ -96,10 +99,18 @@ func (c *Cluster) probeIdleLinks(suspect string) {
 	}
 
 	c.minority.nextProbeAt = c.Now() + minProbeInterval
+	var reachable []*Peer
 	for p := range c.Peers {
 		if p.state == gossip.Reachable {
-			p.link.Call(wire.RequestProbePeer, []byte(suspect), peer.RequestTimeout, func([]byte, error) {})
+			reachable = append(reachable, p)
 		}
+	}
+	if len(reachable) > maxProbedPeers {
+		return
+	}
+
+	for _, p := range reachable {
+		p.link.Call(wire.RequestProbePeer, []byte(suspect), peer.RequestTimeout, func([]byte, error) {})
 	}
 }
 

@@ -323,7 +323,7 @@ func TestLatePeerIsAvoidedBySharedCalls(t *testing.T) {
 			w.Advance(lateStep)
 		}
 		w.starve(2)
-		w.run(timeToVerdict)
+		w.run(timeToVerdict + 3*time.Second) // an idle link notices a pause only at a heartbeat
 
 		// This outlasts the verdict's memory, although no call reaches the late node.
 		caller := w.send(func(i int) string { return fmt.Sprintf(`[48,%d,{},"price"]`, i) })

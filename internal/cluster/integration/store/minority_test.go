@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -341,5 +342,22 @@ func TestRepeatOfAnOutdatedValueKeepsItsAge(t *testing.T) {
 
 	if first := versionOf(late, 1); first >= second {
 		t.Errorf("the repeat of the first value has the version %d, and the second value %d", first, second)
+	}
+}
+
+// The caller would otherwise run the call again on its former session.
+func TestOnlyTheRouterTellsACallerWithAFallbackThatThereIsNoCallee(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	callee, caller := w.session("a", 0), w.session("b", 0)
+	callee.await(callee.ask(wamp.Register, codec.Dict{}, "quote"))
+
+	call := caller.ask(wamp.Call, codec.Dict{{Key: wamp.OptionFallback, Value: true}}, "quote")
+	invocation := callee.messages[len(callee.messages)-1][1].(uint64)
+	callee.Send(codec.AppendError(nil, simtest.Serializer, wamp.Invocation, invocation,
+		[]byte(wamp.ErrNoSuchProcedure), codec.Payload{}))
+
+	if m := caller.await(call); m[4] != wamp.ErrRuntime {
+		t.Errorf("the response is %v, want runtime_error", m)
 	}
 }
