@@ -109,8 +109,11 @@ func (d *Dealer) OnCall(slot uint32, m *codec.Message) {
 	c.Since = d.core.CurrentInput.ReceivedAt
 	c.Key = o.RKey
 	c.PrefersLocal = s.Role.IsForPages
+	c.HasFallback = o.Fallback
 	// A backend that calls over HTTP can try another node.
-	c.HasFallback = o.Fallback || (d.core.Peers.Minority != 0 && d.core.Sessions.OfBridge.Has(slot))
+	if d.core.Peers.Minority != 0 && d.core.Sessions.OfBridge.Has(slot) {
+		c.HasFallback = true
+	}
 	if hit && cached.trafficCounters.IsValid() {
 		c.Tag = cached.trafficCounters.BeginCall()
 	} else {
@@ -216,12 +219,14 @@ func (d *Dealer) routeCall(c *inflight.Call, f *wire.Frame, r *procedures.Regist
 			}
 		}
 
-		if d.core.Peers.Minority != 0 && c.Key == 0 {
-			callee = d.reachableSessionOf(callee, r, f)
-		}
-		if c.HasFallback && callee.Node != 0 && !d.core.Peers.Linked.Has(callee.Node) {
-			f.Tried = append(f.Tried, callee.Session)
-			continue
+		if callee.Node != 0 {
+			if d.core.Peers.Minority != 0 && c.Key == 0 {
+				callee = d.reachableSessionOf(callee, r, f)
+			}
+			if c.HasFallback && callee.Node != 0 && !d.core.Peers.Linked.Has(callee.Node) {
+				f.Tried = append(f.Tried, callee.Session)
+				continue
+			}
 		}
 
 		if callee.Node != 0 && d.core.Quarantine.CoversSession(uint32(c.Caller)) {

@@ -22,8 +22,8 @@ var minorityMutants = []mutant{
 	},
 	{
 		"dealer/call.go",
-		"c.HasFallback = o.Fallback ||",
-		"c.HasFallback = (o.Fallback && false) ||",
+		"c.HasFallback = o.Fallback",
+		"c.HasFallback = o.Fallback && false",
 		"minority: a caller that has moved cannot fall back to its old session",
 	},
 	{

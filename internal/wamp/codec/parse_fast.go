@@ -80,7 +80,7 @@ func (m *Message) parseFastAround(b []byte, optionsEnd int) bool {
 	m.ID = 0
 	m.Pass.N = 0
 	m.Payload.N = payloadElements
-	m.Dict = b[i:dictEnd:dictEnd]
+	m.Dict = b[i : i+1 : i+1] // parseFastWithOptions extends it
 	m.URI = nil
 	m.Pass.Raw = nil
 	m.Payload.Raw = arguments
@@ -122,7 +122,13 @@ func (m *Message) parseFastWithOptions(b []byte, i int) bool {
 		return false
 	}
 	length := m.Options.parseFastOptions(b[i:])
-	return length > 0 && m.parseFastAround(b, i+length)
+	end := i + length
+	if length <= 0 || !m.parseFastAround(b, end) {
+		return false
+	}
+
+	m.Dict = b[i:end:end]
+	return true
 }
 
 // isShortMsgPackList reports whether b is exactly one valid MessagePack list of 1 to 15 values.
