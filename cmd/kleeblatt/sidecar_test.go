@@ -1,4 +1,4 @@
-//go:build !slim
+//go:build unix && !slim
 
 package main
 
