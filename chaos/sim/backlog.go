@@ -65,10 +65,6 @@ func (w *World) backlogEnd(node int, at int64) int64 {
 	return at
 }
 
-// hasHadFullLinkSince reports whether large events have filled a link of the site without a break
-// from the given time until now. The workload then exceeds what the link can carry.
-func (w *World) hasHadFullLinkSince(s *site, at int64) bool { return w.backlogEnd(s.index, at) > w.now }
-
 // mayHaveBacklogs reports whether a message can wait for any time without a fault: behind large
 // events on a shrunken link, or in the mailbox of a worker that starts slowly with small steps.
 func (w *World) mayHaveBacklogs() bool {

@@ -398,11 +398,6 @@ func (d *burstDevice) checkFinished() {
 		s.fail("the collector has got %d of the %d readings of the %s", d.arrivedReadings, d.publishedReadings, d.name)
 	}
 
-	// A retained publication goes to all nodes, so any full link pauses its publisher.
-	if s.world.hasHadFullLinkSince(s.site, s.startedAt) {
-		return
-	}
-
 	// A call to another node pauses its caller until the callee has its first chunk.
 	needsPeers := slices.ContainsFunc(d.requests, func(r *burstRequest) bool { return r.needsPeers })
 	missing := slices.IndexFunc(d.requests, func(r *burstRequest) bool { return r.isAwaited })

@@ -284,6 +284,33 @@ func TestLatePeerDelaysReadsOnlyUnderWait(t *testing.T) {
 	})
 }
 
+// No peer counts as late while all links are full.
+func TestReadsDoNotWaitBehindTheEventsOfAFullLink(t *testing.T) {
+	t.Parallel()
+	w := newLateWorld(t, config.PausePublishers)
+	w.Join(1, "realm1").Request(`[16,1,{},"room.red",["hello"]]`)
+	page := w.Join(0, "realm1")
+	subscription := messageField(t, page.Must("[33,1,", `[32,1,{},"room.red"]`), 2)
+
+	w.subscribe(1, "feed.")
+	w.subscribe(2, "feed.")
+	for i := range 120 { // each adds an event to the backlog of its worker before it is paused
+		feed := w.publish("feed.", 2, "{}")
+		feed.Tenant, _ = w.HelloOn(w.Nodes[0].Loops[i%2], "realm1")
+	}
+	w.narrow("b", "c")
+
+	for request := 2; request < 10; request++ {
+		w.run(time.Second)
+		page.Send(fmt.Appendf(nil, `[48,%d,{},"wamp.subscription.get_events",[%s]]`, request, subscription))
+		w.run(3 * time.Second)
+
+		if result := page.Take(); !strings.Contains(result, "hello") || strings.Contains(result, "complete") {
+			t.Fatalf("read %d returned %q, want the room's event without a notice", request, result)
+		}
+	}
+}
+
 func TestLatePeerConfirmsAClear(t *testing.T) {
 	t.Parallel()
 	w := newLateWorld(t, config.SkipLatePeers)

@@ -3,7 +3,6 @@ package mesh
 import (
 	"time"
 
-	"kleeblatt/internal/route/wire"
 	"kleeblatt/transport/link"
 )
 
@@ -94,16 +93,6 @@ func (p *Peer) setLateness(l Lateness) {
 
 	p.lateness = l
 	p.handler.Lateness(l)
-}
-
-// requestLane returns the lane for a request or its response. The first one also carries the events
-// of worker 0, whose backlog for a late peer can outlast the timeout of any request.
-func (p *Peer) requestLane(number uint64) uint64 {
-	lane := number % wire.NumSharedLanes
-	if lane == wire.LaneOf(0) && p.IsLate() {
-		lane++
-	}
-	return lane
 }
 
 // capacityMeter measures the rate of a link during the times in which it has a backlog.

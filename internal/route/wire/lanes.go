@@ -30,3 +30,7 @@ func LaneOf(worker int) uint64 {
 	}
 	return uint64(NumSharedLanes - 1 + LaneOwnerWorker(worker))
 }
+
+// RequestLane returns the lane for the request with this number, and for its response. That is
+// never the lane of worker 0, whose backlog of events can outlast the timeout of any request.
+func RequestLane(number uint64) uint64 { return 1 + number%(NumSharedLanes-1) }
