@@ -155,8 +155,8 @@ func (s *Store) MarkRepeat(o *wire.OnceSequencePosition, millis uint64) {
 
 // originalAgeOf returns the milliseconds that MarkRepeat has added, or 0.
 func originalAgeOf(o *wire.OnceSequencePosition) uint32 {
-	if n := len(o.After); n > 0 && o.After[n-1].N == 0 {
-		return uint32(min(o.After[n-1].Number, math.MaxUint32))
+	if o.IsRepeat() {
+		return uint32(min(o.After[len(o.After)-1].Number, math.MaxUint32))
 	}
 	return 0
 }

@@ -54,15 +54,12 @@ func TooLargeForAny(histories []route.HistoryConfig, f *wire.Frame, scratch []by
 	return false
 }
 
-// AppendRecordFrame encodes a publication for a history with per_topic. It omits the dependencies
-// of a publisher sequence, which only order live events, and which differ between the attempts of
-// one publication. It also omits the date and the version, because such a history has its own
-// timestamps.
+// AppendRecordFrame encodes a publication for a history with per_topic. It omits the date and the
+// version, because such a history has its own timestamps.
 func AppendRecordFrame(dst []byte, f *wire.Frame) []byte {
 	once, flags := f.Once, f.Flags
 	f.Flags &^= wire.FlagDated | wire.FlagVersioned
-	f.Once.After = nil
-	f.Once.Older = 0
+	f.Once = once.InHistory()
 	if f.IsHeldCopy() {
 		dst = wire.AppendFrame(dst, new(f.ReleaseFrame()))
 	} else {

@@ -10,7 +10,8 @@ import (
 // The rules of the feature minority (minority.go):
 //
 //   - Every acknowledged event reaches every subscriber once and in order, also if its node has died
-//     in isolation. No history has an event twice, and no repeat replaces a later retained value.
+//     in isolation. No history has an event twice. No repeat displaces an event of a history, or
+//     replaces a later retained value.
 //   - In a split, a user that can move leaves a minority within maxMoveTime. No other user moves.
 //   - Two users from the same side can call each other all the time. Two users that have sessions on
 //     one side can do so once they have moved, and no call runs twice.
@@ -254,6 +255,17 @@ func (s *minorityScene) checkPlainDuplicate(x *userSession, p *publication) {
 
 // checkStoredData reads the histories and the retained values through each node.
 func (s *minorityScene) checkStoredData() {
+	s.readHistories(s.checkHistory)
+	for _, at := range s.world.sites {
+		if s.acceptsClients(at.index) {
+			s.checkContestedValues(at)
+		}
+	}
+	s.world.advanceRandomTime(3*time.Second, 3*time.Second)
+}
+
+// readHistories starts to read the histories through each node.
+func (s *minorityScene) readHistories(check func(at *site, topic string, reply []any)) {
 	w := s.world
 	for _, at := range w.sites {
 		if !s.acceptsClients(at.index) {
@@ -266,13 +278,29 @@ func (s *minorityScene) checkStoredData() {
 		}
 		for _, topic := range minorityLogTopics {
 			c.request(func(subscribed []any) {
-				c.request(func(reply []any) { s.checkHistory(at, topic, reply) },
+				c.request(func(reply []any) { check(at, topic, reply) },
 					wamp.Call, `{},%q,[%.0f,10000]`, wamp.ProcedureGetEvents, subscribed[2])
 			}, wamp.Subscribe, `{},%q`, topic)
 		}
-		s.checkContestedValues(at)
 	}
-	w.advanceRandomTime(3*time.Second, 3*time.Second)
+}
+
+// hasUnacknowledgedRetry reports whether a publication to the topic was sent again before it was
+// acknowledged. A history cannot tell such a retry from a new event.
+func (s *minorityScene) hasUnacknowledgedRetry(topic string) bool {
+	for _, p := range s.ledger.publicationsByTag {
+		if p.topic == topic && len(p.attempts) > 1 && !p.attempts[1].isRepeat {
+			return true
+		}
+	}
+	return false
+}
+
+// checkHistoryNotice checks a read that may have begun before the nodes reached each other again.
+func (s *minorityScene) checkHistoryNotice(at *site, topic string, reply []any) {
+	if callSucceeded(reply) && reply[2].(map[string]any)["reason"] == "evicted" && !s.hasUnacknowledgedRetry(topic) {
+		s.world.reportViolation("the history of %s on %s has the notice evicted after repeats", topic, at.name)
+	}
 }
 
 func (s *minorityScene) checkHistory(at *site, topic string, reply []any) {
@@ -280,6 +308,8 @@ func (s *minorityScene) checkHistory(at *site, topic string, reply []any) {
 		s.world.reportViolation("%s responds to a read of %s with %v", at.name, topic, reply)
 		return
 	}
+
+	s.checkHistoryNotice(at, topic, reply)
 
 	isRecorded := map[messageTag]bool{}
 	for _, e := range reply[3].([]any) {

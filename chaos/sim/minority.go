@@ -48,6 +48,7 @@ type minorityScene struct {
 	*workload
 	counters *strictnessCounters
 	fault    minorityFault
+	perTopic int // the limit of the history with per_topic
 	// groups are the sides of the fault. The first is a smallest one, and the last a largest one.
 	groups              [][]*site
 	beganAt, repairedAt int64
@@ -101,6 +102,7 @@ func newMinorityScene(outer *World, fault minorityFault, sizes []int) *minorityS
 	w.faultInjector.world = w
 
 	s := &minorityScene{workload: newWorkload(w), counters: &outer.counters.strictness, fault: fault}
+	s.perTopic = pickRandom(outer.randomFor("minority history"), []int{5, 20, route.MaxTopicHistoryEvents})
 	w.hooks = append(w.hooks, featureHooks{configure: s.configure})
 
 	sites := slices.Clone(w.sites)
@@ -119,7 +121,7 @@ func (s *minorityScene) usesTokens() bool {
 }
 
 func (s *minorityScene) configure(p *process, c *simnode.Config) {
-	limits := route.TopicLimits{Events: route.MaxTopicHistoryEvents, Bytes: 1 << 20}
+	limits := route.TopicLimits{Events: s.perTopic, Bytes: 1 << 20}
 	c.TopicHistories = route.TopicHistories{{Match: wamp.Exact, Pattern: minorityLogTopics[0], TopicLimits: limits}}
 	c.Histories = []route.HistoryConfig{
 		{Match: wamp.Exact, Topic: minorityLogTopics[1], Events: 10_000, Bytes: 8 << 20},
@@ -158,6 +160,9 @@ func (s *minorityScene) play() {
 	w.logf("fault: %s, with the smallest side %s", s.fault, joinSiteNames(s.groups[0]))
 	s.injectFault()
 	s.repairedAt = w.now
+	for i := range time.Duration(4) { // later events soon replace those that a repeat has displaced
+		w.scheduleAfter(i*time.Second, func() { s.readHistories(s.checkHistoryNotice) })
+	}
 	w.advanceRandomTime(minorityRecoveryTime, minorityRecoveryTime)
 
 	s.clients.isStopped = true

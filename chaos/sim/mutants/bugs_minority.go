@@ -45,6 +45,12 @@ var minorityMutants = []mutant{
 		"minority: a repeat replaces a later retained value",
 	},
 	{
+		"internal/route/wire/sequence.go",
+		"stored.Older = repeatInHistory",
+		"stored.Older = 0",
+		"minority: a repeat displaces an event of a history",
+	},
+	{
 		"internal/cluster/minority.go",
 		"\tp.sendReplacedSessions(m.replacedSessions)\n",
 		"\tp.sendReplacedSessions(nil)\n",

@@ -10,7 +10,6 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/wamp"
 )
@@ -356,7 +355,7 @@ func (h *Histories) inventoryOf(k Key, t *Topic, maxBytes int) (v inventory) {
 	v.clearedAt = t.bounds().clearedAt
 	// Only a full log would trim older events again. One with free space wants them, whatever it
 	// has trimmed before.
-	if t.exceeds(route.TopicLimits{Events: t.limits.Events - 1, Bytes: t.limits.Bytes}) && len(t.records) > 0 {
+	if t.isFull(t.limits) && len(t.records) > 0 {
 		v.trimmedUpTo = min(t.bounds().lastTrimmed.timestamp, t.records[0].Stamp)
 	}
 

@@ -62,7 +62,8 @@
 //
 // The order matters in one case: retries that are not yet recognized can fill a log, and displace
 // an event that would fit. No bounded log can prevent that, so reads detect and report it
-// (window.go).
+// (window.go). A client's repeats of acknowledged publications are marked, so they displace nothing
+// until the log has the largest size that any history can have (repeats.go).
 //
 // Digests cover only the positions of events. If a fault keeps a
 // replica from receiving one of two attempts with equal timestamps, no comparison sends it later.
@@ -70,7 +71,8 @@
 // publisher session.
 //
 // Checked by TestCopiesMergeToTheNewestEventsInAnyOrder, TestCopiesWithMarksMergeInAnyOrder,
-// TestCopiesKeepTheSameOfTwoSimultaneousAttempts and checkReadsAgree.
+// TestCopiesKeepTheSameOfTwoSimultaneousAttempts, TestRepeatsCauseNoLossAndNoNotice and
+// checkReadsAgree.
 //
 // # Moving topics (2)
 //

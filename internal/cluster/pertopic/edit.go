@@ -147,6 +147,7 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	}
 
 	e.releases.account(&r, 1)
+	e.countRepeat(&r)
 	if isRelease(&r) {
 		e.dropReplacedReleases(r)
 	}
@@ -165,6 +166,8 @@ func (e logEditor) breakTie(i int, r wire.HistoryRecord) {
 	e.payloadBytes += len(r.Frame) - len(stored.Frame)
 	e.releases.account(stored, -1)
 	e.releases.account(&r, 1)
+	e.repeats.account(stored, -1)
+	e.countRepeat(&r)
 	*stored = r
 	if e.changeListener != nil {
 		e.changeListener.EventRewritten(e.key, r)
@@ -208,13 +211,14 @@ func (e logEditor) trimToLimits() {
 
 	limits := e.limits
 	if e.isPartial {
-		limits = route.TopicLimits{Events: route.MaxTopicHistoryEvents, Bytes: route.MaxHistoryBytes}
+		limits = largestLimits
 	}
 
 	for e.exceeds(limits) {
 		i := e.firstInReadOrder()
 		r := &e.records[i]
-		if e.eventCount() <= limits.Events && e.eventBytes()-r.LimitedBytes() <= limits.Bytes && !isRelease(r) {
+		space := e.withSpaceForRepeats(limits)
+		if e.eventCount() <= space.Events && e.eventBytes()-r.LimitedBytes() <= space.Bytes && !isRelease(r) {
 			return
 		}
 		e.trimAt(i)
@@ -232,7 +236,9 @@ func (e logEditor) trimAt(i int) {
 		m.eventLimit = e.limits.Events
 		m.byteLimit = e.limits.Bytes
 	}
-	if i > 0 { // r is either a late retry, or the predecessor of an event that a slow clock has stamped
+	// Unless r is a repeat, it is either a late retry, or the predecessor of an event that a slow
+	// clock has stamped.
+	if i > 0 && !r.IsRepeat() {
 		e.markEvicted(r.Stamp)
 	}
 
@@ -346,6 +352,7 @@ func (e logEditor) removeHandedOver(n int) {
 func (e logEditor) accountRemoval(r wire.HistoryRecord, handedOver bool) {
 	e.payloadBytes -= len(r.Frame)
 	e.releases.account(&r, -1)
+	e.repeats.account(&r, -1)
 	e.checksum -= positionOf(r).hash()
 	e.reportRemoval(r, handedOver)
 }

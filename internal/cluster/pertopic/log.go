@@ -17,6 +17,7 @@ type eventLog struct {
 	records      []wire.HistoryRecord // ordered by compareRecords
 	payloadBytes int                  // the sum of the frames' lengths
 	releases     releaseTotals
+	repeats      repeatTotals // zero in the log of a read
 	checksum     uint64       // the sum of the records' hashes
 	dropSummary  *dropSummary // the record of the dropped events; nil until an event is dropped
 }
@@ -52,7 +53,14 @@ func (l *eventLog) recordsSince(stamp int64) []wire.HistoryRecord {
 
 // exceeds reports whether the log has more events or bytes than the limits allow.
 func (l *eventLog) exceeds(limits route.TopicLimits) bool {
+	limits = l.withSpaceForRepeats(limits)
 	return l.eventCount() > limits.Events || l.eventBytes() > limits.Bytes
+}
+
+// isFull reports whether the log would trim any event that is older than all of its own.
+func (l *eventLog) isFull(limits route.TopicLimits) bool {
+	limits = l.repeats.extend(limits)
+	return l.eventCount() >= limits.Events || l.eventBytes() > limits.Bytes
 }
 
 // firstInReadOrder returns the index of the event that a reader gets first. That is the oldest

@@ -135,10 +135,10 @@ func (p lastDroppedPublication) coversRecord(r wire.HistoryRecord) bool {
 
 // provesRetry reports whether r, which p covers, is certainly a retry. An earlier publication that
 // was recorded before the drop can also be an original, if a slow clock has stamped the dropped
-// one.
+// one, unless it is marked as a repeat.
 func (p lastDroppedPublication) provesRetry(r wire.HistoryRecord) bool {
 	droppedAt := p.expiresAt - droppedSequenceRetention.Milliseconds()
-	return r.Key.N == p.N || publishedAt(r) >= droppedAt-dropTimeToleranceMillis
+	return r.Key.N == p.N || publishedAt(r) >= droppedAt-dropTimeToleranceMillis || r.IsRepeat()
 }
 
 // droppedSequenceCovering returns the entry of d that covers r, or nil. d may be nil.

@@ -65,7 +65,9 @@ func (t StoredTopic) CountTrimmedUnder(limits route.TopicLimits) int {
 		return 0
 	}
 
-	trial := eventLog{records: slices.Clone(t.log.records), payloadBytes: t.log.payloadBytes, releases: t.log.releases}
+	trial := *t.log
+	trial.records = slices.Clone(trial.records)
+	trial.dropSummary = nil
 	logEditor{eventLog: &trial, limits: limits}.trimToLimits()
 	return t.log.eventCount() - trial.eventCount()
 }

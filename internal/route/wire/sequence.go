@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kleeblatt/internal/route/topics"
+	"kleeblatt/internal/wamp"
 )
 
 // sequenceFlags are the flags whose fields order a publication relative to others.
@@ -37,6 +38,26 @@ type OnceSequencePosition struct {
 	Older uint64
 }
 
+// IsRepeat reports whether the publisher has sent the publication again after its acknowledgement.
+// That is marked by a last dependency whose N is 0, and whose Number is the age in milliseconds.
+func (o *OnceSequencePosition) IsRepeat() bool {
+	return len(o.After) > 0 && o.After[len(o.After)-1].N == 0
+}
+
+// repeatInHistory marks a repeat in OnceSequencePosition.Older of a HistoryRecord. It keeps the size
+// of all attempts equal, and release 0.13 stores and forwards it.
+const repeatInHistory = 1
+
+// InHistory returns the position as a HistoryRecord has it. The dependencies only order live
+// events, and differ between the attempts of one publication.
+func (o *OnceSequencePosition) InHistory() OnceSequencePosition {
+	stored := OnceSequencePosition{Sequence: o.Sequence, N: o.N}
+	if o.IsRepeat() {
+		stored.Older = repeatInHistory
+	}
+	return stored
+}
+
 // HistoryRecord is a publication in the history of its topic.
 type HistoryRecord struct {
 	Stamp int64          // orders the topic's events; see package pertopic
@@ -44,6 +65,16 @@ type HistoryRecord struct {
 	ID    uint64         // the publication id
 	Key   PublicationKey // identifies the publication across retries
 	Frame string         // the publication as an encoded frame, with FlagRecordedInHistory set
+}
+
+// IsRepeat is OnceSequencePosition.IsRepeat for a recorded publication.
+func (r *HistoryRecord) IsRepeat() bool {
+	if r.Key.Sequence == 0 {
+		return false
+	}
+
+	var f Frame
+	return f.Parse(wamp.UnsafeBytes(r.Frame)) == nil && f.Once.Older == repeatInHistory
 }
 
 // HistoryTruncation describes the events that the history of a topic no longer has.
