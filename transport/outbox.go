@@ -167,12 +167,13 @@ func (l *loop) outboxAccepts(c *conn, n int, urgent bool) bool {
 	}
 
 	bound += int(c.extraOutboxBytes)
-	if urgent {
-		bound += bound / 4
-	} else if c.keepsPace() {
+	if c.keepsPace() {
 		// What the publishers have sent before their pause can exceed half of an outbox, and
 		// arrives before the client can show progress.
 		bound = max(bound, 2*l.outboxLimit(c))
+	}
+	if urgent {
+		bound += bound / 4
 	}
 
 	if !c.hasFlag(flagHasBacklog) {
