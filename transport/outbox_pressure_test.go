@@ -588,7 +588,11 @@ func TestBurstMayFillTwiceTheOutbox(t *testing.T) {
 
 		for h.l.Send(c, event, false) {
 		}
-		accepted <- h.l.Queued(c)
+		queuedBytes := h.l.Queued(c)
+		if !h.l.Send(c, event, true) {
+			t.Error("a response does not fit behind the events, so the client would be disconnected")
+		}
+		accepted <- queuedBytes
 	}
 
 	s := serve(t,
@@ -600,37 +604,5 @@ func TestBurstMayFillTwiceTheOutbox(t *testing.T) {
 
 	if got := recv(t, accepted); got < 3*outboxBytes/2 || got > 2*outboxBytes {
 		t.Errorf("%d bytes were queued, want 1.5 to 2 times the limit of %d", got, outboxBytes)
-	}
-}
-
-// A client is disconnected if a response or a position does not fit.
-func TestResponseFitsBehindABurst(t *testing.T) {
-	event := make([]byte, 1<<20)
-
-	h := &hooks{}
-	isAccepted := make(chan bool, 1)
-	h.opened = func(c ConnID, _ *Info) {
-		for range 15 {
-			h.l.Send(c, event, false)
-		}
-	}
-	h.pressure = func(c ConnID, level Level) {
-		if level != HalfFull {
-			return
-		}
-
-		for h.l.Send(c, event, false) {
-		}
-		isAccepted <- h.l.Send(c, event, true)
-	}
-
-	s := serve(t, Config{Loops: 1, Limits: Limits{OutboxBytesMax: 16 << 20}, NewHandler: func(_ int, l Loop) Handler {
-		h.l = l
-		return pacedHooks{h}
-	}}, h)
-	upgrade1(t, s.Addrs()[0], "wamp.2.msgpack")
-
-	if !recv(t, isAccepted) {
-		t.Error("the response was refused")
 	}
 }
