@@ -81,9 +81,10 @@ func (b *Broker) isCatchingUpAfterMove(slot uint32) bool {
 }
 
 // sendPositionForMove precedes the result of a flush with incoming: true. On a node that is shutting
-// down, the client is about to resume elsewhere.
+// down, the client is about to resume elsewhere. It may also be leaving another node, and would then
+// miss a position that is already scheduled.
 func (b *Broker) sendPositionForMove(slot uint32) {
-	if r := b.storeReaderOf(slot); r != nil && b.eventRecovery.host.nodeIsLeaving {
+	if r := b.storeReaderOf(slot); r != nil && (b.eventRecovery.host.nodeIsLeaving || r.HasScheduledPosition()) {
 		r.SendPositionForMove(b.core.Now)
 	}
 }

@@ -110,6 +110,9 @@ func (r *SessionReader) IsMoving() bool {
 	return c != nil && c.backlog != nil && c.backlog.isForMove
 }
 
+// HasScheduledPosition reports whether the reader has a change that the client is about to get.
+func (r *SessionReader) HasScheduledPosition() bool { return r.nextPositionAt != 0 }
+
 // SendPositionForMove sends a position that lies after all events so far.
 func (r *SessionReader) SendPositionForMove(now int64) {
 	r.store.now = now

@@ -76,7 +76,12 @@ func TestRepeatsCauseNoLossAndNoNotice(t *testing.T) {
 			t.Fatalf("seed %d: with the limits %v, the attempts %sgive %+v", seed, limits, describe(attempts), o)
 		}
 		if !slices.Equal(sides[0].records, sides[1].records) {
-			t.Fatalf("seed %d: the copies end with %sand %s", seed, describe(sides[0].records), describe(sides[1].records))
+			t.Fatalf(
+				"seed %d: the copies end with %sand %s",
+				seed,
+				describe(sides[0].records),
+				describe(sides[1].records),
+			)
 		}
 	}
 }

@@ -361,3 +361,40 @@ func TestOnlyTheRouterTellsACallerWithAFallbackThatThereIsNoCallee(t *testing.T)
 		t.Errorf("the response is %v, want runtime_error", m)
 	}
 }
+
+// The subscription begins after the repeat of event 1. The node that has the original cannot tell
+// that from an event that the subscriber has missed, unless the position shows it.
+func TestSubscriptionFromAPartitionResumesWithoutANotice(t *testing.T) {
+	t.Parallel()
+	for name, leave := range map[string]func(*subscriber){
+		"lost connection": func(s *subscriber) { s.w.Advance(200 * time.Millisecond) },
+		"planned move": func(s *subscriber) {
+			s.await(s.ask(wamp.Call, codec.Dict{}, wamp.ProcedureFlush, []any{}, codec.Dict{{Key: "incoming", Value: true}}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newResumeWorld(t, 1, "a", "b", "c")
+			w.subscriber("c", "t")
+			pub := &oncePublisher{w: w}
+			pub.connect("a")
+
+			w.Isolated["a"] = true
+			pub.publish("t", 1)
+			pub.connect("b")
+			pub.repeat("t", 1, 4*time.Second)
+			w.Advance(time.Second)
+			sub := w.subscriber("c")
+			sub.subscribe("t", true)
+			pub.publish("t", 2)
+			for i := 0; len(sub.events) == 0 && i < 500; i++ {
+				w.Advance(10 * time.Millisecond)
+			}
+
+			leave(sub)
+			sub.connect("a")
+			w.Isolated["a"] = false
+			w.Advance(10 * time.Second)
+			sub.has("2")
+		})
+	}
+}
