@@ -1,11 +1,16 @@
 package eventstore
 
-import "slices"
+import (
+	"slices"
+
+	"kleeblatt/internal/route/wire"
+)
 
 // A reader discards a publication that its publisher sequence has already passed, and sends a gap
 // notice if the subscription may lack it. A predecessor that the reader has stopped waiting for can
 // concern any subscription. An event that a result of kleeblatt.session.last has lacked
-// (orphans.go) concerns only the subscription of that call.
+// (orphans.go) concerns only the subscription of that call, and an overtaken repeat only the
+// subscriptions that it matches.
 //
 // A sequence's skippedAfter and skippedUpTo enclose all such publications, and its skippedRanges
 // narrow that down by subscription. Dropping all ranges of a sequence can therefore cause a
@@ -62,6 +67,15 @@ func (r *SessionReader) recordSkipped(x *onceSequenceState, added skippedRange) 
 	}
 	x.skippedRanges = append(x.skippedRanges, added)
 	return true
+}
+
+// recordSkippedRepeat leaves the notice for an overtaken repeat to its original, which is replayed
+// only if it does not precede the subscription.
+func (r *SessionReader) recordSkippedRepeat(subscription uint64, o *wire.OnceSequencePosition) {
+	t := &r.onceSequences
+	x := t.editCurrent(o.Sequence, r.store)
+	r.recordSkipped(x, skippedRange{subscription, o.N - 1, o.N})
+	t.commit(len(t.handles)-1, x, r.store)
 }
 
 // mayLack reports whether a subscription may lack the publication n, which lies between

@@ -751,8 +751,8 @@ var deliveryMutants = []mutant{
 	},
 	{
 		"broker/eventstore/admit.go",
-		"if r.mayLackPredecessorOfSeenEvent(id, f) {",
-		"if true {",
+		"case !r.mayLackPredecessorOfSeenEvent(id, f):",
+		"case false:",
 		"a subscription after a resume is told of an old retry",
 	},
 	{

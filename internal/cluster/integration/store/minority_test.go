@@ -398,3 +398,35 @@ func TestSubscriptionFromAPartitionResumesWithoutANotice(t *testing.T) {
 		})
 	}
 }
+
+// The client has had the events of t on the larger side, and subscribes to u on the cut-off node.
+// It then gets the repeats of both topics, and their originals after the partition.
+func TestRepeatsFromBeforeASubscriptionCauseNoNoticeForOthers(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	w.subscriber("b", "u")
+	sub := w.subscriber("b", "t")
+	pub := &oncePublisher{w: w}
+	pub.connect("c")
+	topics := []string{"u", "t", "u", "t"}
+
+	w.Isolated["a"] = true
+	w.Advance(4 * time.Second)
+	for i, topic := range topics {
+		pub.publish(topic, i+1)
+	}
+	sub.connect("a")
+	sub.subscribe("u", true)
+
+	pub.connect("a")
+	for i, topic := range topics {
+		pub.repeat(topic, i+1, 4*time.Second)
+	}
+	pub.publish("t", 5)
+	w.Advance(5 * time.Second)
+	sub.has("2 4 5")
+
+	w.Isolated["a"] = false
+	w.Advance(10 * time.Second)
+	sub.has("2 4 5", "no_start c u")
+}
