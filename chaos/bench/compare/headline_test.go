@@ -151,7 +151,7 @@ func generatorLimit(results []Result) string {
 	case 0:
 		return ""
 	case all:
-		share = "all of its runs"
+		share = "any of its runs"
 	}
 	return "\nBy the clock, kleeblatt may be faster than shown, because the load generator could not keep up in " +
 		share + ".\n"
@@ -189,7 +189,7 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 		"| NATS | **0.8** | – |\n",
 		"| JetStream | 6.0 | 3.0 |\n",
 		"| NATS | 3.0 | **0.9** |\n",
-		"could not keep up in all of its runs",
+		"could not keep up in any of its runs",
 		"notice a dead node as soon | 2.5 |",
 	} {
 		if !strings.Contains(got, want) {
