@@ -42,7 +42,9 @@ func endingOf(err error) ending {
 // end sends the program the reason for the end of its session, and closes its connection. Any
 // goroutine may call it, and only the first call counts.
 func (p *program) end(e ending) {
+	p.lifecycleMu.Lock()
 	if p.hasEnded.Swap(true) {
+		p.lifecycleMu.Unlock()
 		return
 	}
 
@@ -56,6 +58,8 @@ func (p *program) end(e ending) {
 	default:
 		p.conn.part(p.encodeEnding(codec.AppendGoodbye, e), e.String())
 	}
+	p.lifecycleMu.Unlock()
+
 	p.onDeparture()
 
 	switch {
@@ -65,6 +69,14 @@ func (p *program) end(e ending) {
 	default:
 		p.log(slog.LevelWarn, "refused a program", "reason", e.reason, "message", e.text)
 	}
+}
+
+// disconnect closes the program's connection, after the reason if end has been called.
+func (p *program) disconnect() {
+	p.lifecycleMu.Lock()
+	defer p.lifecycleMu.Unlock()
+
+	p.conn.close(nil, sessionEndedText)
 }
 
 // encodeEnding returns an ABORT or GOODBYE, without its text if that is too long for the program.

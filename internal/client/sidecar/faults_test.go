@@ -215,6 +215,32 @@ func TestCloseEndsTheSessions(t *testing.T) {
 	b.direct().awaitResult("wamp.session.count", ",[1]]")
 }
 
+func TestCloseSendsGoodbyeToEachProgramThatGotWelcome(t *testing.T) {
+	for range 20 {
+		b := startBench(t, "", Config{})
+		programs := make([]*peer, 50)
+		for i := range programs {
+			programs[i] = dial(t, b.sidecar.URL(), wamp.JSON)
+		}
+		for _, p := range programs {
+			p.send(`[1,"realm1",{` + allRoles + `}]`)
+		}
+
+		programs[0].expect(`[2,*`)
+		go b.sidecar.Close()
+
+		for i, p := range programs {
+			if i > 0 {
+				if _, err := p.read(); err != nil { // the shutdown has prevented the login
+					continue
+				}
+			}
+			p.expect(`[6,*,"wamp.close.system_shutdown"]`)
+			p.conn.Close()
+		}
+	}
+}
+
 func TestCloseFailsIfPublicationsAreLost(t *testing.T) {
 	b := startBench(t, "", Config{ShutdownPatience: 100 * time.Millisecond})
 	p := b.program()
@@ -249,14 +275,21 @@ func TestCloseWaitsForAThrottlingNode(t *testing.T) {
 }
 
 func TestGoodbyeIsNotConfirmedIfPublicationsAreLost(t *testing.T) {
-	b := startBench(t, "", Config{OutageTimeout: 300 * time.Millisecond})
-	p := b.program()
+	b := startBench(t, "", Config{OutageTimeout: time.Second})
+	programs := make([]*peer, 300) // two goroutines of each compete to end its session
+	for i := range programs {
+		programs[i] = b.program()
+	}
 	b.disconnect()
 
-	p.send(`[16,1,{},"com.a",["last"]]`)
-	p.send(`[6,{},"wamp.close.close_realm"]`)
+	for _, p := range programs {
+		p.send(`[16,1,{},"com.a",["last"]]`)
+		p.send(`[6,{},"wamp.close.close_realm"]`)
+	}
 
-	p.expect(`[6,*,"wamp.error.network_failure"]`)
+	for _, p := range programs {
+		p.expect(`[6,*,"wamp.error.network_failure"]`)
+	}
 }
 
 // The program reads nothing while it writes, and the acknowledgements are behind the burst.

@@ -287,6 +287,11 @@ func (p *program) welcome(login *loginState) {
 	}
 
 	p.sessionID = login.sessionID
-	p.send(codec.AppendWelcome(nil, p.serializer, p.sessionID, &details))
+	message := codec.AppendWelcome(nil, p.serializer, p.sessionID, &details)
+	p.endIfTooLarge(message)
+
+	p.lifecycleMu.Lock()
+	defer p.lifecycleMu.Unlock()
+	p.conn.send(message)
 	p.isWelcomed.Store(true)
 }

@@ -50,9 +50,12 @@ type program struct {
 
 	outstanding chan struct{} // a semaphore with one token for each outstanding request
 
-	isWelcomed          atomic.Bool
+	// lifecycleMu is held while a flag changes together with the message that announces the change.
+	lifecycleMu sync.Mutex
+	isWelcomed  atomic.Bool
+	hasEnded    atomic.Bool
+
 	takesGoodbyeAsFinal atomic.Bool
-	hasEnded            atomic.Bool
 	lastDialErr         atomic.Pointer[error] // the latest failure of the current outage
 
 	mu               sync.Mutex // the client may hold its own locks while this one is locked
@@ -113,7 +116,7 @@ func (p *program) run() {
 	case saidGoodbye:
 		p.completeGoodbye()
 	default:
-		p.conn.close(nil, sessionEndedText)
+		p.disconnect()
 	}
 }
 
@@ -128,7 +131,7 @@ func (p *program) reportLoss(count int) {
 	if cause := context.Cause(p.relay.Context()); cause != nil && cause != client.ErrClosed {
 		p.end(endingOf(cause))
 	}
-	p.conn.close(nil, sessionEndedText)
+	p.disconnect()
 }
 
 // superviseRelay ends the program's session with the relay, and limits how long the relay outlives
@@ -350,18 +353,22 @@ func (p *program) sendResponse(message []byte) {
 	<-p.outstanding
 }
 
-// send passes a message to the connection. After WELCOME, only the dispatcher may call it. A
-// message that is too large ends the session, because the program must not miss an event unawares.
+// send passes a message to the connection. After WELCOME, only the dispatcher may call it.
 func (p *program) send(message []byte) {
+	p.endIfTooLarge(message)
+	p.conn.send(message)
+}
+
+// endIfTooLarge ends the session if the program cannot accept a message, because it must not miss an
+// event unawares. The connection then drops the message.
+func (p *program) endIfTooLarge(message []byte) {
 	if len(message) > p.conn.maxMessageBytes {
 		p.end(ending{
 			reason: wamp.ErrPayloadSizeExceeded,
 			text: fmt.Sprintf("a message has %d bytes, but the program accepts only %d",
 				len(message), p.conn.maxMessageBytes),
 		})
-		return
 	}
-	p.conn.send(message)
 }
 
 // queueResponse is like sendResponse, for any goroutine. It does not block.
