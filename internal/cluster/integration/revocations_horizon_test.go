@@ -324,6 +324,24 @@ func TestRevokeNamesANodeWhoseDiskHangsOrFails(t *testing.T) {
 	}
 }
 
+func TestRevokeWithoutAPeerWaitsForTheCommitOrTheDiskAlarm(t *testing.T) {
+	w := newBanWorld(t, nil, "a")
+	w.Advance(time.Second)
+	w.stalled["a"] = nil
+
+	caller := w.startRevoke("a")
+	for range 25 {
+		w.Advance(100 * time.Millisecond)
+		if !w.node("a").Cluster().Report().Storage.Behind {
+			if got := caller.Take(); got != "" {
+				t.Fatalf("the revocation returns %s without a commit or the disk alarm", got)
+			}
+		}
+	}
+
+	w.expectResult(caller, `{"confirmed":0,"of":1,"unconfirmed":["a"]}`)
+}
+
 const banForgetAfter = time.Minute
 
 func withForgetAfter(c *simnode.Config) {
