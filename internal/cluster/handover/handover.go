@@ -79,15 +79,19 @@ func (h *Handover) IsComplete(pending bool) bool {
 	}
 
 	h.restartAfterUnmetLoss()
-	isAwaited := func(p peer.Info) bool {
-		return p.State == gossip.Reachable && !h.hasResponded[p.Name]
-	}
-	if pending || peer.AnyMatches(h.host, isAwaited) {
+	if pending || h.AwaitsPeer() {
 		return false
 	}
 
 	h.isComplete = true
 	return true
+}
+
+// AwaitsPeer reports whether the handover needs the response of a peer that is reachable now.
+func (h *Handover) AwaitsPeer() bool {
+	return !h.isComplete && peer.AnyMatches(h.host, func(p peer.Info) bool {
+		return p.State == gossip.Reachable && !h.hasResponded[p.Name]
+	})
 }
 
 // RequestFromNextPeer requests the handoff state from the next peer that has not responded, unless

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
@@ -60,6 +61,25 @@ func TestNodeBecomesReadyDespiteAMemberThatItCannotReach(t *testing.T) {
 	}
 	if r := d.Readiness(); !r.Ready {
 		t.Errorf("the node is not ready: %s", r.Reason)
+	}
+}
+
+func TestFinishedHandoverDoesNotProlongTheWaitForAMember(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a", "b", "c")
+	publisher := w.join(w.live[2], 0, tenant)
+	for i := range 20 {
+		publisher.publish(fmt.Sprint("app.room.", i), "1", nil)
+	}
+
+	w.cutOff(w.live[0])
+	w.Latency = 400 * time.Millisecond // the histories arrive a few round trips after the tables
+	d := w.boot("d")
+	for range (swim.AloneAfter + 3*time.Second) / (100 * time.Millisecond) {
+		w.Advance(100 * time.Millisecond)
+	}
+
+	if r := d.Readiness(); !r.Ready || stats(d).Topics == 0 {
+		t.Errorf("the node has %d topics, and reports %+v", stats(d).Topics, r)
 	}
 }
 
