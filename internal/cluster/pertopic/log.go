@@ -71,10 +71,11 @@ func (l *eventLog) firstInReadOrder() (first int) {
 		return 0
 	}
 
-	for i := range l.records {
-		if k := l.records[i].Key; k.Sequence == lowest.Sequence && k.N < lowest.N {
+	records := l.records
+	for i := range records {
+		if k := &records[i].Key; k.N < lowest.N && k.Sequence == lowest.Sequence {
 			first = i
-			lowest = k
+			lowest.N = k.N
 		}
 	}
 	return first

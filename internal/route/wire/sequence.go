@@ -3,6 +3,7 @@ package wire
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"kleeblatt/internal/route/topics"
 	"kleeblatt/internal/wamp"
@@ -69,7 +70,9 @@ type HistoryRecord struct {
 
 // IsRepeat is OnceSequencePosition.IsRepeat for a recorded publication.
 func (r *HistoryRecord) IsRepeat() bool {
-	if r.Key.Sequence == 0 {
+	// The frame of a repeat has the mark, followed by the length of After. Searching for these bytes
+	// costs much less than parsing.
+	if r.Key.Sequence == 0 || !strings.Contains(r.Frame, string([]byte{repeatInHistory, 0})) {
 		return false
 	}
 
