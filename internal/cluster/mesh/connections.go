@@ -138,8 +138,8 @@ func (m *Mesh) Received(id transport.ConnID, msg []byte) {
 	}
 
 	p := c.peer
-	if p.path.conn == id && p.incarnation == p.contact.watchedIncarnation {
-		p.contact.heardAt = m.loop.Now()
+	if p.path.conn == id {
+		p.contact.recordBytes(p.incarnation, m.loop.Now())
 	}
 	p.feedLink(link.Input{Kind: link.InBytes, Conn: uint64(id), Bytes: msg})
 }
@@ -173,16 +173,10 @@ func (m *Mesh) Closed(id transport.ConnID, err error) {
 		p.path.blockedConn = 0
 	}
 
-	// The close of a working connection is evidence that the peer's process has ended (see
-	// ClosedAfter). That of a spare connection, or of one that had fallen silent, proves nothing.
-	wasWorking := p.path.conn == id && (p.State() == link.Up || p.link.OnTrial())
-
-	// Only the first close since the peer was last heard counts. A later one may belong to the
-	// peer's successor, whose reconnect would then erase the evidence of the crash (see useConn).
-	isFirstClose := p.contact.lastHeardBeforeClose != p.contact.heardAt
-	if wasWorking && isFirstClose {
-		p.contact.lastHeardBeforeClose = p.contact.heardAt
-		p.contact.closedIncarnation = p.incarnation
+	// The close of a working connection is evidence that the peer's process has ended. That of a
+	// spare connection, or of one that had fallen silent, proves nothing.
+	if p.path.conn == id && (p.State() == link.Up || p.link.OnTrial()) {
+		p.contact.recordClose(p.incarnation)
 	}
 
 	p.feedLink(link.Input{Kind: link.InDown, Conn: uint64(id)})

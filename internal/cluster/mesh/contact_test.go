@@ -21,10 +21,10 @@ func TestOnlyTheSameIncarnationUndoesAClose(t *testing.T) {
 			t.Fatalf("the link has not reconnected:\n%s", &p.a.log)
 		}
 	}
-	peer.Watch()
+	peer.MarkGreeted()
 	p.run(3 * time.Second)
 	reconnect()
-	if peer.ClosedAfter() != 0 {
+	if peer.Greeted().ClosedAfter() != 0 {
 		t.Error("a peer that has reconnected still counts as closed")
 	}
 	successor := p.add("b", "key")
@@ -35,7 +35,24 @@ func TestOnlyTheSameIncarnationUndoesAClose(t *testing.T) {
 	successor.link("a")
 	reconnect()
 	reconnect()
-	if peer.ClosedAfter() == 0 {
+	if peer.Greeted().ClosedAfter() == 0 {
 		t.Error("the reconnect of its successor has erased the close of a crashed peer")
+	}
+}
+
+func TestCloseCountsEvenIfTheStatusWasTheLastMessage(t *testing.T) {
+	p := newFakePair(t)
+	peer := p.atA.peer
+	p.run(time.Second)
+	peer.MarkGreeted()
+
+	for c := range p.a.conns {
+		p.a.Reset(c)
+	}
+	p.loops = []*fakeLoop{p.a}
+	p.run(time.Millisecond)
+
+	if peer.Greeted().ClosedAfter() == 0 {
+		t.Error("the peer has closed its connection, but does not count as closed")
 	}
 }

@@ -48,10 +48,7 @@ func (m *Mesh) feedLinks(feeds []link.Feed) {
 // useConn records the connection on which the link now sends and receives.
 func (p *Peer) useConn(conn uint64) {
 	m := p.mesh
-	if p.contact.closedIncarnation == p.link.PeerIncarnation() {
-		p.contact.lastHeardBeforeClose = 0
-	}
-	p.contact.refusesConnections = false
+	p.contact.recordConnection(p.link.PeerIncarnation())
 
 	p.path.conn = 0
 	p.path.relayPeer = nil
