@@ -118,7 +118,8 @@
 // The wait rarely times out, because a publisher repeats its acknowledged publications if its new
 // node cannot reach the former one, or has only just reached it again (unconfirmed.go). A publisher
 // that changes nodes within one side of a partition repeats nothing. Instead, the readers of the
-// other side wait for rejoinTime after the first link has returned.
+// other side wait for rejoinTime after the first link has returned, and for up to
+// unreachableSourceTimeout if that link fails again.
 //
 // Checks: "no acknowledged event is discarded", "clients leave a minority",
 // "no duplicates", "no reorderings", "live events join the past", TestPublisherMovesTwice,
@@ -237,7 +238,8 @@
 //     still arrives. Exception: later events of its publisher have arrived from the replica, because
 //     the crash was not confirmed or a budget is below the largest frame (large_retries.go).
 //   - Peers confirm a crash when the node's address refuses a connection. If a node of another
-//     cluster takes the address first, the notice is unreachable instead of crashed.
+//     cluster takes the address first, the notice is unreachable instead of crashed. So it is if a
+//     starting node crashes in the round trip between its first status and its choice of replicas.
 //   - With two nodes, the events of a stopped node remain only on its peer. If that peer crashes
 //     later, a subscriber that has been absent since before the stop gets unreachable.
 //   - A restart of the whole cluster causes unreachable, and evicted for a subscriber that misses

@@ -142,6 +142,9 @@ func (r *SessionReader) checkDependency(d wire.OnceSequenceDependency) (reached,
 		r.onceSequences.blockingSources[d.Source] = w
 	}
 	w.lastCheckedAt = s.now
+	if f != nil { // a link that has just reconnected has yet to deliver its queued events
+		w.waitingSince = max(w.waitingSince, f.node.becameReachableAt)
+	}
 
 	// The replicas have had time to respond, so frequent fetches would only repeat the same pages.
 	w.nextCheckAt = 0
@@ -158,11 +161,15 @@ func (r *SessionReader) checkDependency(d wire.OnceSequenceDependency) (reached,
 }
 
 // mayReturnSoon reports whether f, which may be nil, is unreachable while the source of the current
-// publication has just returned. The links to the other side of a partition reconnect one by one,
-// and a publisher that has changed nodes within that side has not repeated anything.
+// publication has just returned, or is cut off too. The links to the other side of a partition
+// reconnect one by one and can fail again, and a publisher that has changed nodes within that side
+// has not repeated anything.
 func (s *Store) mayReturnSoon(f *sourceFeed) bool {
 	current := s.currentDelivery.sourceFeed
-	return f != nil && !f.node.Up && !f.node.Ended && current != nil && current.node.isRejoiningAt(s.now)
+	if f == nil || current == nil || !f.node.isCutOff() {
+		return false
+	}
+	return current.node.isRejoiningAt(s.now) || (current.node.isCutOff() && !current.failingTooLong)
 }
 
 // nextDependencyCheckAt returns when a replay that waits for a predecessor should fetch again.

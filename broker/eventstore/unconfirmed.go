@@ -128,6 +128,8 @@ func (n *Node) mayHaveOnlyCopies(now int64) bool {
 	return !hasKnownEnd || n.isRejoiningAt(n.DownSince)
 }
 
+func (n *Node) isCutOff() bool { return !n.Up && !n.Ended }
+
 func (n *Node) isRejoiningAt(at int64) bool { return n.ReturnedAt != 0 && at-n.ReturnedAt < rejoinTime }
 
 // RepeatFrom records that the publisher sends its publications from the n-th on again, so that no

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/gossip"
 	"kleeblatt/internal/testing/simnode/simtest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -115,6 +116,40 @@ func TestRepeatsKeepTheOrderAndLoseNothing(t *testing.T) {
 	w.Isolated["a"] = false
 	w.Advance(10 * time.Second)
 	sub.has("1 2 4 5")
+}
+
+// The publisher has changed nodes within the larger side, so it has repeated nothing.
+func TestBriefReturnOfOneLinkDiscardsNoEvent(t *testing.T) {
+	t.Parallel()
+	for contact := 50 * time.Millisecond; contact < 2*time.Second; contact *= 2 {
+		t.Run(contact.String(), func(t *testing.T) {
+			w := newResumeWorld(t, 1, "a", "b", "c")
+			sub := w.subscriber("c", "t")
+			pub := &oncePublisher{w: w}
+			pub.connect("a")
+			pub.publish("t", 1)
+
+			w.Isolated["c"] = true
+			w.Advance(4 * time.Second)
+			pub.publish("t", 2)
+			pub.connect("b")
+			pub.publish("t", 3)
+
+			w.Latency = 50 * time.Millisecond
+			w.Isolated["a"] = true
+			w.Isolated["c"] = false
+			for w.node("c").Cluster().Peer("b").Info().State != gossip.Reachable {
+				w.Advance(10 * time.Millisecond)
+			}
+			w.Advance(contact)
+			w.Isolated["c"] = true
+			w.Advance(10 * time.Second)
+
+			clear(w.Isolated)
+			w.Advance(10 * time.Second)
+			sub.has("1 2 3")
+		})
+	}
 }
 
 // isolateBriefly cuts a node off, and returns some time after the end of that.
