@@ -39,6 +39,11 @@ export class Resumer {
     return !!this.#position;
   }
 
+  /** Whether a connection that has yet to resume can do so from one that is still open. */
+  get isMoving(): boolean {
+    return !!this.#position && !!this.#tracked && !this.#tracked.isLost;
+  }
+
   addSession(id: number): void {
     this.#sessionIds = [id, ...this.#sessionIds.slice(0, maxEarlierSessions)];
   }
@@ -81,9 +86,8 @@ export class Resumer {
       : 0;
     const canResume = subscribed ? await subscribed.then(() => watching) : watching;
     // In a planned move, the new node holds the events since SUBSCRIBED, and the old one delivers the earlier ones.
-    const previous = this.#tracked;
-    if (subscribed && canResume && connection.current && this.#position && previous && !previous.isLost) {
-      await Promise.race([previous.catchUp(), connection.timers.sleep(maxFlushWait)]);
+    if (subscribed && canResume && connection.current && this.isMoving) {
+      await Promise.race([this.#tracked!.catchUp(), connection.timers.sleep(maxFlushWait)]);
     }
     if (!connection.current) return undefined;
 
