@@ -205,10 +205,10 @@
 //   - A replay may swap events that are a further 1 ms and one transit apart if a source has
 //     stopped (invariant 7).
 //   - Without x_barrier, the first events may have been published just before the subscription.
-//   - A client that reconnects without any kept subscription has no position. A later subscription
-//     can get an event from before the reconnect, if that event is retried or its node was stalled.
-//     That includes a client whose last position was sent while it had only early subscriptions,
-//     unless it has had that event.
+//   - A reader without subscriptions keeps no cursors for unknown nodes (unsubscribed.go), because
+//     after a restart of the whole cluster they would cause a notice for each new subscription. If
+//     such a node appears later, a new subscription can get events without x_once that an ended
+//     one has had.
 //   - A subscription that is not kept drops retries only within its session, also if it becomes
 //     kept later. It skips a late retained event after a newer retained one, and with x_newest any
 //     late event after a newer one.

@@ -15,9 +15,7 @@ import (
 // Positions omit an early subscription, because its start is not known yet. If the connection
 // breaks, the client lists the subscription in its resume call all the same. The next node then
 // starts it anew, skips the events that the client has seen, and reports no_start. If that node is
-// behind a source, it skips the source's events until the source responds. The publisher sequences
-// and the sources stay in the position even if it lists no subscription, because a retry may
-// follow, and the next node may not know every source.
+// behind a source, it skips the source's events until the source responds.
 
 // AddEarlySubscription delivers the events of a subscription that arrive before AddSubscription.
 func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
@@ -59,23 +57,12 @@ func (r *SessionReader) IsEarly(id uint64) bool {
 	return ok && r.subscriptions[i].isEarly
 }
 
-// hasOmittedSubscriptions reports whether the reader has subscriptions that positions omit: early
-// ones, or those that its resume is starting anew.
-func (r *SessionReader) hasOmittedSubscriptions() bool {
-	return r.earlySubscriptionCount > 0 || (r.resume != nil && len(r.resume.idsMissingFromPosition) > 0)
-}
-
-// restoreFromEarlyPosition restores what a position without a resumed subscription shows of the
-// early events.
-func (r *SessionReader) restoreFromEarlyPosition(p *Position) {
+// restoreCursorsOfUnknownNodes is for a resume that starts all its subscriptions anew. The reader
+// would otherwise read a node that it hears of later from the beginning, and repeat the early events.
+func (r *SessionReader) restoreCursorsOfUnknownNodes(p *Position) {
 	s := r.store
-	r.restoreFloors(p)
-	r.onceSequences.restore(p, s)
-
-	// The reader would read a node that it hears of later from the beginning.
 	for _, c := range p.cursors {
 		if s.nodesByID[c.Node] == nil {
-			c.createdByResume = true
 			r.restoreCursor(c, s.now)
 		}
 	}

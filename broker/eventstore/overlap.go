@@ -116,7 +116,5 @@ func (r *SessionReader) HasScheduledPosition() bool { return r.nextPositionAt !=
 // SendPositionForMove sends a position that lies after all events so far.
 func (r *SessionReader) SendPositionForMove(now int64) {
 	r.store.now = now
-	if len(r.subscriptions) > 0 {
-		r.sendPosition()
-	}
+	r.sendPosition()
 }

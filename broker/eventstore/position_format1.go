@@ -64,11 +64,10 @@ func (r *SessionReader) encodeFormat1() []byte {
 	r.beginPosition(e, positionFormat1)
 	r.appendSubscriptionIDs(e)
 
-	switch {
-	case r.startedSubscriptionCount() > 0:
+	if r.startedSubscriptionCount() > 0 {
 		r.appendCursors(e, positionFormat1)
 		r.appendFormat1Lists(e)
-	case r.hasOmittedSubscriptions():
+	} else {
 		r.appendFormat1Lists(e)
 		r.appendCursors(e, positionFormat1)
 	}

@@ -28,8 +28,6 @@ type command struct {
 	handler   *handler // of a subscribe
 	lastShown Fields   // the latest members of a join, or view of a sync
 	itemsRead int      // of a stream
-	// firstLoadAt is when a sync's subscription was confirmed. Its reply does not wait for that.
-	firstLoadAt moment
 }
 
 func (c *command) option(name string) any { return dict(c.fields["options"])[name] }
@@ -42,11 +40,6 @@ func (c *command) topic() string { return text(c.fields["topic"]) }
 // isOpen reports whether the application still uses the object.
 func (c *command) isOpen() bool {
 	return c.succeeded && c.endedAt == 0 && c.client.connect.endedAt == 0
-}
-
-// isOpenAt reports whether the object had been confirmed at a moment, and had not ended.
-func (c *command) isOpenAt(at moment) bool {
-	return c.succeeded && c.repliedAt < at && (c.endedAt == 0 || at < c.endedAt)
 }
 
 // A client is the object of a connect command.
@@ -239,8 +232,6 @@ func (c *Checker) Event(name, event string, fields Fields) {
 		}
 	case "members":
 		cmd.lastShown = fields
-	case "load":
-		cmd.firstLoadAt = cmp.Or(cmd.firstLoadAt, c.now)
 	case "view":
 		cmd.lastShown = fields
 		c.checkView(cmd)

@@ -29,8 +29,6 @@
 //   - Across a publisher's connections, the order needs once and keep.
 //   - For an ordinary handler, the rule restarts after a lost connection or a node's outage, and
 //     for a retried event after a planned move.
-//   - If a client reconnects and was without any kept subscription, a new handler can get older
-//     events than an ended one: retries, or its first events if it starts in an outage.
 //
 // An acknowledged event that follows the confirmation or a past event arrives, or a later notice
 // does. Ordinary handlers miss nothing in a planned move. Exceptions:

@@ -181,6 +181,10 @@ func (h *handler) correctsEarlierHandlers(index int) bool {
 // events that were not retried.
 func (c *Checker) isOneSequence(first, second delivery) bool {
 	h := second.handler
+	if h.isKept() {
+		return true
+	}
+
 	p := second.publication
 	// The adapter can print the first delivery after its connection has ended, so the period starts
 	// with the publication.
@@ -194,31 +198,7 @@ func (c *Checker) isOneSequence(first, second delivery) bool {
 	if !between.containsAny(h.client.sessionChanges) {
 		return true
 	}
-	if h.isKept() {
-		// A subscription that a stalled node cannot confirm starts at that node's last known event,
-		// which can be an earlier one.
-		startsInOutage := slices.ContainsFunc(c.outages, period{h.issuedAt, h.repliedAt}.overlaps)
-		return (!isRetried && !startsInOutage) || c.keepsWithoutPause(first.handler, h)
-	}
 	return c.isUndisturbed(h.client, between) && !isRetried
-}
-
-// keepsWithoutPause reports whether the client had a confirmed kept subscription at all times from
-// one handler to another. Otherwise it has nothing to resume in between, and cannot recognize an
-// older event, like a new client.
-func (c *Checker) keepsWithoutPause(from, to *handler) bool {
-	for keptUntil := from.endedAt; from != to && keptUntil != 0 && keptUntil < to.repliedAt; {
-		i := slices.IndexFunc(c.commands, func(cmd *command) bool {
-			isConfirmedSync := cmd.firstLoadAt != 0 && cmd.firstLoadAt < keptUntil
-			isKept := isConfirmedSync || (cmd.handler != nil && cmd.handler.isKept())
-			return isKept && cmd.client == to.client && cmd.isOpenAt(keptUntil)
-		})
-		if i < 0 {
-			return false
-		}
-		keptUntil = c.commands[i].endedAt
-	}
-	return true
 }
 
 // mustPrecede reports whether a handler that gets both publications must get a first.

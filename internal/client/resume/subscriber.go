@@ -141,7 +141,8 @@ func (sub *Subscriber[K]) StartSession(id uint64, resumable bool) *Session[K] {
 		s.adjustStateCount(e, 1)
 	}
 
-	if len(sub.entries) > 0 {
+	// The position of ended subscriptions keeps their events from a later one.
+	if len(sub.entries) > 0 || sub.position != "" {
 		s.subscribeToPositions()
 	}
 	for _, e := range sub.entries {

@@ -9,7 +9,7 @@ type peerContact struct {
 }
 
 // Contact records when one incarnation of a peer was last heard, and whether it has closed its
-// connection. It ignores the data of any other incarnation.
+// connection. The data of another incarnation does not count, but its close does.
 type Contact struct {
 	incarnation          link.Incarnation
 	heardAt              int64

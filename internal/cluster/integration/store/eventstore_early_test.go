@@ -148,7 +148,8 @@ func TestRetryIsNotRepeatedIfAllSubscriptionsWereEarly(t *testing.T) {
 	sub.has("1 2", "no_start job")
 }
 
-// Neither the position nor the client's report shows the event, and the next node has yet to get it.
+// The client does not report the event, because a position has followed it. The next node has yet to
+// get it.
 func TestEarlyEventIsNotRepeatedByANodeThatIsBehind(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a", "b", "c")
@@ -171,7 +172,7 @@ func TestEarlyEventIsNotRepeatedByANodeThatIsBehind(t *testing.T) {
 	w.Advance(time.Second)
 	pub.publish("job", 2)
 
-	sub.has("1 2", "no_start job", "no_start b job")
+	sub.has("1 2", "no_start job")
 }
 
 // The next node has not heard of the event's source.

@@ -138,7 +138,10 @@ func TestBriefReturnOfOneLinkDiscardsNoEvent(t *testing.T) {
 			w.Latency = 50 * time.Millisecond
 			w.Isolated["a"] = true
 			w.Isolated["c"] = false
-			for w.node("c").Cluster().Peer("b").Info().State != gossip.Reachable {
+			for i := 0; w.node("c").Cluster().Peer("b").Info().State != gossip.Reachable; i++ {
+				if i == 3000 {
+					t.Fatal("the link from c to b has not returned")
+				}
 				w.Advance(10 * time.Millisecond)
 			}
 			w.Advance(contact)

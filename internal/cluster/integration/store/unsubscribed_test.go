@@ -1,0 +1,106 @@
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+// unsubscribeAll ends the subscriptions, and waits for the position without them.
+func (s *subscriber) unsubscribeAll() {
+	for id := range s.names {
+		s.await(s.ask(wamp.Unsubscribe, id))
+	}
+	s.topics = nil
+	s.w.Advance(time.Second)
+}
+
+// The client has had events on a cut-off node. It subscribes again on the larger side, which gets
+// those events only after the partition.
+func TestNewSubscriptionStartsAfterTheEventsOfEndedOnes(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name string
+		move func(*subscriber)
+		gaps []string
+	}{
+		{"ended before the move", func(s *subscriber) {
+			s.unsubscribeAll()
+			s.connect("b")
+		}, nil},
+		{"ended after the move", func(s *subscriber) {
+			s.w.Advance(12 * time.Second) // for a periodic position
+			s.connect("b")
+			s.unsubscribeAll()
+		}, nil},
+		{"ended while disconnected", func(s *subscriber) {
+			s.w.Advance(12 * time.Second)
+			s.topics = nil
+			s.connect("b")
+		}, []string{"not_resumed t"}},
+		{"two moves", func(s *subscriber) {
+			s.unsubscribeAll()
+			s.connect("b")
+			s.connect("c")
+		}, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newResumeWorld(t, 2, "a", "b", "c")
+			w.subscriber("c", "t")
+			sub := w.subscriber("a", "t")
+			pub := w.session("a", 0)
+
+			w.Isolated["a"] = true
+			pub.publish("t", 1, 2)
+			c.move(sub)
+			sub.subscribe("t", true)
+			pub.publish("t", 3)
+
+			w.Isolated["a"] = false
+			w.Advance(10 * time.Second)
+			sub.has("1 2 3", c.gaps...)
+		})
+	}
+}
+
+// No position shows how far the client has read, so the node skips what it may have had.
+func TestEventsSinceTheLastPositionAreNotRepeatedToANewSubscription(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	w.subscriber("c", "u")
+	sub := w.subscriber("a", "t")
+	pub := w.session("a", 0)
+
+	w.Isolated["a"] = true
+	pub.publish("u", 1)
+	pub.publish("t", 2)
+	sub.topics = nil
+	sub.connect("b")
+	sub.subscribe("u", true)
+
+	w.Isolated["a"] = false
+	w.Advance(10 * time.Second)
+	pub.publish("u", 3)
+	w.Advance(time.Second)
+	sub.has("2 3", "not_resumed t", "no_start a u")
+}
+
+func TestRetryFromBeforeAReconnectIsNotRepeatedToANewSubscription(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub := w.subscriber("a", "t")
+	pub := &oncePublisher{w: w}
+	pub.connect("a")
+	pub.publish("t", 1)
+
+	sub.unsubscribeAll()
+	sub.connect("b")
+	sub.subscribe("t", true)
+	pub.receipt = nil
+	pub.connect("b")
+	pub.publish("t", 1, 2)
+
+	w.Advance(time.Second)
+	sub.has("1 2")
+}
