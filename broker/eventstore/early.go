@@ -42,8 +42,9 @@ func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
 // MayAddEarlySubscription reports whether the host may call AddEarlySubscription.
 func (r *SessionReader) MayAddEarlySubscription(now int64) bool {
 	// During a replay, only a source's response shows which events precede a new subscription.
-	// Clients subscribe after the result of their resume.
-	isReplaying := r.resume != nil && (r.resume.resumedSubscriptionCount > 0 || r.resume.awaitsNewSubscriptions)
+	// That holds even if the position has no subscriptions (unsubscribed.go). Clients subscribe after
+	// the result of their resume.
+	isReplaying := r.resume != nil && (r.resume.hasPosition || r.resume.awaitsNewSubscriptions)
 	exceedsAllowance := r.uncovered.hasRemovals && now < r.NextSubscriptionAt()
 	return !isReplaying && !exceedsAllowance
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 )
 
 // unsubscribeAll ends the subscriptions, and waits for the position without them.
@@ -103,4 +104,27 @@ func TestRetryFromBeforeAReconnectIsNotRepeatedToANewSubscription(t *testing.T) 
 
 	w.Advance(time.Second)
 	sub.has("1 2")
+}
+
+// An early start would have to skip the events of every source that has not responded to the resume.
+func TestSubscriptionThatFollowsAResumeWithoutSubscriptionsGetsNoNotice(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	w.subscriber("a", "u")
+	sub := w.subscriber("a", "t")
+	pub := w.session("b", 0)
+	pub.publish("t", 1)
+
+	sub.topics = nil
+	w.Hold("a", "b")
+	sub.beginResume("a")
+	request := sub.ask(wamp.Subscribe, codec.Dict{keepOption[0], {Key: wamp.OptionEarly, Value: true}}, "u")
+	w.Advance(100 * time.Millisecond)
+	pub.emit("u", 2, 0)
+
+	w.Release("a", "b")
+	sub.await(request)
+	w.Advance(time.Second)
+	pub.publish("u", 3)
+	sub.has("1 3", "not_resumed t")
 }
