@@ -112,7 +112,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"lost-events: the events for a purged peer are not reported":                   {1, "--swarm --calm --with lost-events"},
 	"lost-events: the events of a discarded window are not recorded":               {25, "--swarm --calm --with lost-events"},
 	"lost-events: the subscribers of quiet topics are closed":                      {3, "--swarm --calm --with lost-events"},
-	"minority: a callee that has moved is revoked before all links have returned":  {186, "--swarm --calm --with minority"},
+	"minority: a callee that has moved is revoked before all links have returned":  {347, "--swarm --calm --with minority"},
 	"minority: a callee that has moved stops serving its old node":                 {3, "--swarm --calm --with minority"},
 	"minority: a caller that has moved cannot fall back to its old session":        {3, "--swarm --calm --with minority"},
 	"minority: a node withdraws its notice early, so that its former sessions end": {3, "--swarm --calm --with minority"},
