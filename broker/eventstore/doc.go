@@ -141,7 +141,8 @@
 // broken connection loses both or neither. A position lists a subscription before SUBSCRIBED, and a
 // source before its first event (cover.go). It omits an early subscription, which the next node
 // therefore starts anew (early.go). The next node can therefore read any source that the
-// position lacks from its beginning, without repeating an event.
+// position lacks from its beginning, without repeating an event. A position outlasts the last
+// subscription, so that a later one starts after its events (unsubscribed.go).
 //
 // A client may get only the part of a position that has changed (position_base.go). Those parts
 // travel in order too, and the signature covers the whole, so a wrong combination is refused. The
