@@ -39,6 +39,8 @@ func (r *SessionReader) keepOnlyCursorsAhead() {
 // stayAheadOfFeed gives the reader a cursor if the client may have events that the feed lacks.
 // previous is the client's last cursor for the source.
 func (r *SessionReader) stayAheadOfFeed(f *sourceFeed, previous *sourceCursor) {
+	// The events that the client has reported as seen lie at an unknown distance after its cursors.
+	// Only a response since the resume shows that the feed has passed them.
 	hasUnknownLead := previous.createdByResume && r.receivedEvents.unmatchedCount > 0 &&
 		!f.hasConfirmed(r.oldestUsableTicket)
 	isAhead := previous.publicationNumber > f.receivedUpTo || hasUnknownLead
