@@ -3,7 +3,7 @@ package node
 import "runtime/debug"
 
 // Version is the program's version. The linker sets it for releases.
-var Version = "0.14"
+var Version = "0.15"
 
 // Commit and Date are the git revision of a release and its timestamp, set by the linker. Other
 // builds leave them empty: see BuildRevision.

@@ -11,7 +11,7 @@ import (
 )
 
 // defaultVersion names the files of a release unless --tag is set.
-const defaultVersion = "0.14"
+const defaultVersion = "0.15"
 
 // usageError is a mistake in a command's arguments or environment.
 type usageError struct{ error }

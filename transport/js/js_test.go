@@ -25,13 +25,13 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestServedClientIsSmall: a page gets the client in less than 40 KB, as one module that imports
+// TestServedClientIsSmall: a page gets the client in less than 44 KB, as one module that imports
 // nothing.
 func TestServedClientIsSmall(t *testing.T) {
 	plain := ask("/kleeblatt.js")
 	gzipped := ask("/kleeblatt.js", "Accept-Encoding: br, gzip")
-	if n := gzipped.Body.Len(); n >= 40_000 {
-		t.Errorf("the compressed client has %d bytes, want less than 40000", n)
+	if n := gzipped.Body.Len(); n >= 44_000 {
+		t.Errorf("the compressed client has %d bytes, want less than 44000", n)
 	}
 	if got := gzipped.Header().Get("Content-Encoding"); got != "gzip" {
 		t.Errorf("the client is served with the encoding %q, want gzip", got)

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from .auth import Auth, AuthId, ClientCertificate, Cryptosign, Scram, Ticket, Token, WampCra
     from .outbox import Backlog, Outbox, Record
 
-__version__ = "0.14"
+__version__ = "0.15"
 
 __all__ = [
     "Auth",
