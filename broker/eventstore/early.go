@@ -14,8 +14,8 @@ import (
 //
 // Positions omit an early subscription, because its start is not known yet. If the connection
 // breaks, the client lists the subscription in its resume call all the same. The next node then
-// starts it anew, skips the events that the client has seen, and reports no_start. If that node is
-// behind a source, it skips the source's events until the source responds.
+// starts it anew, skips the events that the client has seen, and reports no_start. The position's
+// cursors cover the earlier events, even if it lists no subscription (unsubscribed.go).
 
 // AddEarlySubscription delivers the events of a subscription that arrive before AddSubscription.
 func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
@@ -56,33 +56,6 @@ func (r *SessionReader) IsEarly(id uint64) bool {
 	}
 	i, ok := r.subscriptionIndexByID[id]
 	return ok && r.subscriptions[i].isEarly
-}
-
-// restoreCursorsOfUnknownNodes is for a resume that starts all its subscriptions anew. The reader
-// would otherwise read a node that it hears of later from the beginning, and repeat the early events.
-func (r *SessionReader) restoreCursorsOfUnknownNodes(p *Position) {
-	s := r.store
-	for _, c := range p.cursors {
-		if s.nodesByID[c.Node] == nil {
-			r.restoreCursor(c, s.now)
-		}
-	}
-	if len(r.unknownNodeCursors) > 0 {
-		s.scheduleReaderCheck(r, s.now+membershipPropagationTime)
-	}
-}
-
-// mayHaveUnreportedEarlyEvents reports whether the client may have events of a subscription that
-// the resume starts anew, although neither a cursor nor a reported id covers them. A client reports
-// only the events since its last position, even if that position lists no subscription.
-func (r *SessionReader) mayHaveUnreportedEarlyEvents(id uint64) bool {
-	// With a resumed subscription, the position's cursors are restored, and cover the early events.
-	if r.resume == nil || r.resume.resumedSubscriptionCount > 0 {
-		return false
-	}
-
-	_, isStartingAnew := slices.BinarySearch(r.resume.idsMissingFromPosition, id)
-	return isStartingAnew
 }
 
 // endEarlyPeriod makes an early subscription a regular one.

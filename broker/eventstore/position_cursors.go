@@ -83,8 +83,10 @@ func (w *cursorWriter) writeCursor(c *sourceCursor, previous uint64) uint64 {
 		early = nil
 	}
 
-	w.writeFlags(c.startIsUnconfirmed, c.outageReported, c.sourceFullyRead, len(skips) > 0,
-		c.numbersReadFromReplicas > 0, len(early) > 0)
+	// Release 0.14 ignores isOnlyStart, and must not conclude that the client has had a notice.
+	hadNotice := c.outageReported && !c.isOnlyStart
+	w.writeFlags(c.startIsUnconfirmed, hadNotice, c.sourceFullyRead, len(skips) > 0,
+		c.numbersReadFromReplicas > 0, len(early) > 0, c.isOnlyStart)
 	w.writeUint(at ^ previous)
 	if c.numbersReadFromReplicas > 0 {
 		w.writeUint(c.numbersReadFromReplicas)
@@ -141,7 +143,9 @@ func (p *Position) readCursors(d *messageDecoder, now int64) {
 // readCursor fills a cursor, and returns the number of its entries.
 func (d *messageDecoder) readCursor(c *sourceCursor, previous uint64, maxEntries int) (entryCount int) {
 	var hasSkips, hasReplicaProgress, hasEarly bool
-	d.readFlags(&c.startIsUnconfirmed, &c.outageReported, &c.sourceFullyRead, &hasSkips, &hasReplicaProgress, &hasEarly)
+	d.readFlags(&c.startIsUnconfirmed, &c.outageReported, &c.sourceFullyRead, &hasSkips, &hasReplicaProgress, &hasEarly,
+		&c.isOnlyStart)
+	c.outageReported = c.outageReported || c.isOnlyStart
 
 	c.publicationNumber = d.readUint() ^ previous
 	if hasReplicaProgress {

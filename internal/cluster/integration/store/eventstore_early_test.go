@@ -209,7 +209,7 @@ func TestEarlyEventIsNotRepeatedFromAnUnknownNode(t *testing.T) {
 		w.Advance(5 * time.Second)
 		pub.publish("job", 2)
 
-		sub.has("1 2", "no_start job", "unreachable job")
+		sub.has("1 2", "no_start job")
 	}
 }
 

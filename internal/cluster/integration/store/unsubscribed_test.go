@@ -128,3 +128,122 @@ func TestSubscriptionThatFollowsAResumeWithoutSubscriptionsGetsNoNotice(t *testi
 	pub.publish("u", 3)
 	sub.has("1 3", "not_resumed t")
 }
+
+// The client has had events on a. It subscribes again on b, which meets a only later.
+func TestNewSubscriptionStartsAfterTheEventsFromAnUnknownNode(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name string
+		move func(*subscriber) // ends with a subscription to t
+		gaps []string
+	}{
+		{"ended before the move", func(s *subscriber) {
+			s.unsubscribeAll()
+			s.connect("b")
+			s.subscribe("t", true)
+		}, nil},
+		{"ended after the move", func(s *subscriber) {
+			s.w.Advance(12 * time.Second) // for a periodic position
+			s.connect("b")
+			s.unsubscribeAll()
+			s.subscribe("t", true)
+		}, []string{"unreachable t"}},
+		{"reconnects before and after the new subscription", func(s *subscriber) {
+			s.unsubscribeAll()
+			s.connect("b")
+			s.connect("b")
+			s.subscribe("t", true)
+			s.connect("b")
+		}, nil},
+		{"returns to the source", func(s *subscriber) {
+			s.unsubscribeAll()
+			s.connect("b")
+			s.subscribe("t", true)
+			s.w.introduce("a", "b")
+			s.connect("a")
+		}, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newResumeWorld(t, 2, "a")
+			w.subscriber("a", "t")
+			sub := w.subscriber("a", "t")
+			pub := w.session("a", 0)
+			w.addAlone("b")
+
+			pub.publish("t", 1, 2)
+			c.move(sub)
+			pub.publish("t", 3)
+
+			w.introduce("a", "b")
+			w.Advance(5 * time.Second)
+			sub.has("1 2 3", c.gaps...)
+		})
+	}
+}
+
+// The node hears of the source from a third one, and cannot reach it yet.
+func TestStartSurvivesUntilAnUnknownNodeIsReachable(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a")
+	w.subscriber("a", "t")
+	sub := w.subscriber("a", "t")
+	pub := w.session("a", 0)
+	w.addAlone("b")
+	w.addAlone("c")
+	pub.publish("t", 1, 2)
+
+	sub.unsubscribeAll()
+	sub.connect("b")
+	w.introduce("a", "c")
+	w.introduce("b", "c")
+	sub.subscribe("t", true)
+	pub.publish("t", 3)
+
+	w.introduce("a", "b")
+	w.Advance(5 * time.Second)
+	sub.has("1 2 3")
+}
+
+// The subscription has begun on b without a notice about a. A node that knows of a's crash must
+// still deliver the events that a had accepted since.
+func TestUnknownNodeOfAnEndedSubscriptionCausesNoSilentLoss(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "c")
+	w.subscriber("c", "t")
+	sub := w.subscriber("a", "t")
+	pub := w.session("a", 0)
+	w.addAlone("b")
+	pub.publish("t", 1)
+
+	sub.unsubscribeAll()
+	sub.connect("b")
+	sub.subscribe("t", true)
+	pub.publish("t", 2)
+	w.Kill(w.node("a"))
+	w.Advance(10 * time.Second)
+	sub.connect("b") // for a position from after the crash
+
+	sub.connect("c")
+	w.Advance(5 * time.Second)
+	sub.has("1 2", "unreachable t", "no_start a t", "crashed a t")
+}
+
+func TestRestartOfTheWholeClusterCausesNoNoticeForALaterSubscription(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 2, "a")
+	sub := w.subscriber("a", "t")
+	w.session("a", 0).publish("t", 1)
+	sub.unsubscribeAll()
+
+	w.Kill(w.node("a"))
+	w.add("a")
+	sub.connect("a")
+	sub.subscribe("t", true)
+	w.Advance(5 * time.Second)
+	sub.connect("a")
+	sub.subscribe("u", true)
+
+	w.session("a", 0).publish("t", 2)
+	w.Advance(5 * time.Second)
+	sub.has("1 2")
+}
