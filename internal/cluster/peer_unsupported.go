@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"strings"
 
 	"kleeblatt/gossip/swim"
 	"kleeblatt/transport/link"
@@ -10,9 +11,13 @@ import (
 // stopBesideOldRelease stops a starting node that has found a member of an unsupported release,
 // because it would otherwise serve clients as a second cluster. A serving node only refuses the link.
 func (c *Cluster) stopBesideOldRelease(e *swim.Event) {
-	isTooOld := e.Proto != 0 && e.Proto < link.ProtocolMin
+	isTooOld := (e.Proto != 0 && e.Proto < link.ProtocolMin) || runsRelease013(e)
 	if e.Alive && isTooOld && !c.readiness.isServing {
 		c.host.StopWithError(errors.New("cannot link to node " + e.Name +
-			": it runs release 0.12 or earlier. Upgrade through 0.13, or stop all nodes before you upgrade"))
+			": it runs release 0.13 or earlier. Upgrade through 0.14, or stop all nodes before you upgrade"))
 	}
 }
+
+// runsRelease013 recognizes release 0.13, which announces the same protocol as 0.14, by the traits
+// that it sends for the sake of 0.12. The check is needed only while link.ProtocolMin is 5.
+func runsRelease013(e *swim.Event) bool { return strings.HasSuffix(e.Traits, "cdzpvtm") }

@@ -22,8 +22,8 @@
 // # Versions
 //
 // During an upgrade, a node runs beside nodes of the previous release. Such a node refuses a
-// RequestKind that it does not know, and replicates but ignores an unknown ElementKind. For a new
-// frame kind or field, raise link.ProtocolMax, and send it only on links of that version.
+// RequestKind that it does not know, and replicates but ignores an unknown ElementKind. Every
+// release raises link.ProtocolMax, so send a new frame kind or field only on links of that version.
 //
 // Elements are stored, so their encoding, and that of the frames inside them, must never change.
 package wire

@@ -32,6 +32,7 @@ var releases = []Release{
 	newRelease("0.11", "c0e03c7691f0ffc2d5b465784668d0a64ea86f4d"),
 	newRelease("0.12", "5ede54dbf921e8de0ed5cc48631881eaeda6f534"),
 	newRelease("0.13", "9aaf76a065a91ab64cedabdb7a6b90fc6e46e1a4"),
+	newRelease("0.14", "25236381de8be6ed843b07f3cc8e07fcb4e981f5"),
 }
 
 func newRelease(version, commit string) Release {

@@ -3,7 +3,7 @@
 //
 // The tests of mixed clusters build the last release from the git history. The data of every
 // release is in testdata, as its binary wrote it in the same tests. After adding a release to
-// package e2e, record it:
+// package e2e, raise the link protocol, delete the previous position.zip, and record the release:
 //
 //	KLEEBLATT_PROCESSES=1 go test ./internal/testing/e2e/releases -record
 //

@@ -19,10 +19,7 @@ import (
 var documentedPackages = []string{"gossip/node", "transport/client", "transport/client/outbox", "transport/js"}
 
 // upgradeSteps applies the changelog's steps for Go programs to the last release's examples.
-var upgradeSteps = strings.NewReplacer(
-	`&client.Receivers{AuthRoles: []string{"staff"}}`, `client.ByRole("staff")`,
-	`&client.Receivers{AuthIDs: []string{"joe"}}`, `client.ByUser("joe")`,
-)
+var upgradeSteps = strings.NewReplacer()
 
 // TestReleaseExamples checks that the last release's examples of the documented packages still
 // build and print the same output.
