@@ -129,11 +129,8 @@
 //     reader on any node.
 //
 // Exceptions: a compact position holds only maxSequencesInCompactPosition sequences, and the reader
-// recalls the others as far as the replay buffers of reachable nodes have them (recall.go). In
-// format 1, the sequences beyond maxListedSequences share maxSeenEntriesInPosition with the seen
-// events that a replay has not reached. A retry in a missing sequence can arrive twice or out of
-// order. A node of release 0.13 refuses a position from before its peers knew of it
-// (position_format1.go), and the client then reports not_resumed.
+// recalls the others as far as the replay buffers of reachable nodes have them (recall.go). A retry
+// in a missing sequence can arrive twice or out of order.
 //
 // A position holds the cursors, the sequences and the floors (position.go). It travels on the same
 // connection as the events, so it is never ahead of what the client has, and the reported ids
@@ -235,9 +232,9 @@
 //   - Every crash causes a notice, because the peers cannot know what the node accepted last.
 //     Faults that overlap can cause any notice.
 //   - A crash causes evicted for a large event whose parts no replica has received yet. The source
-//     has not acknowledged that event, unless the replica runs release 0.13 (large.go). Its retry
-//     still arrives. Exception: later events of its publisher have arrived from the replica, because
-//     the crash was not confirmed or a budget is below the largest frame (large_retries.go).
+//     has not acknowledged that event (large.go), so its retry still arrives. Exception: later
+//     events of its publisher have arrived from the replica, because the crash was not confirmed or
+//     a budget is below the largest frame (large_retries.go).
 //   - Peers confirm a crash when the node's address refuses a connection. If a node of another
 //     cluster takes the address first, the notice is unreachable instead of crashed. So it is if a
 //     starting node crashes in the round trip between its first status and its choice of replicas.

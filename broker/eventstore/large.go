@@ -233,15 +233,11 @@ func (s *Store) onPartAck(replica uint64, d *messageDecoder) {
 	}
 }
 
-// skipPartsOfReplica reads the end of a replica's response to a batch, and skips the frames that
-// the replica does not need. head is the replica's latest number.
-func (p *partSender) skipPartsOfReplica(d messageDecoder, head uint64) {
-	isPreviousRelease := len(d.unread) == 0 // release 0.13 stores only the placeholders
-	switch {
-	case isPreviousRelease:
-		p.restartAfter(head)
-	case p.sentUpTo == 0 && p.currentNumber == 0: // the replica may have frames from an earlier sender
-		p.restartAfter(d.readUint())
+// skipPartsOfReplica makes a new sender skip the frames that the replica has from an earlier one.
+// latestLargeNumber is the number of the replica's latest whole frame.
+func (p *partSender) skipPartsOfReplica(latestLargeNumber uint64) {
+	if p.sentUpTo == 0 && p.currentNumber == 0 {
+		p.restartAfter(latestLargeNumber)
 	}
 }
 

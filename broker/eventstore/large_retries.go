@@ -54,7 +54,7 @@ func (s *Store) isUnacknowledged(f *sourceFeed, number uint64) bool {
 		return false
 	}
 
-	// Release 0.13, and a node whose budget is smaller than the event, confirm a placeholder.
-	confirmsOnlyWholeFrames := !s.knowsFormat1Node && s.budget.hasCapacityFor(maxFrameBytes)
+	// A node whose budget is smaller than the event confirms a placeholder.
+	confirmsOnlyWholeFrames := s.budget.hasCapacityFor(maxFrameBytes)
 	return confirmsOnlyWholeFrames && number > max(q.latestLargeNumber, f.node.Debt)
 }

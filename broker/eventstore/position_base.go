@@ -83,7 +83,7 @@ func (r *SessionReader) updateBase() []byte {
 	sequenceCount, maxRanges := r.sequencesForPosition()
 	entryCount := r.startedSubscriptionCount() + sequenceCount
 	minEntries := cmp.Or(s.config.StepLimit, minEntriesInBase)
-	if r.startedSubscriptionCount() == 0 || entryCount < minEntries {
+	if !r.acceptsParts || r.startedSubscriptionCount() == 0 || entryCount < minEntries {
 		r.base = nil
 		return text
 	}

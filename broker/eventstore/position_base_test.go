@@ -84,16 +84,6 @@ func (c *partsClient) sentBytes(f func()) int {
 	return c.positionBytes - before
 }
 
-// setPeerFormat makes the store know a peer, or forget it.
-func (c *partsClient) setPeerFormat(readsOnlyFormat1 bool) {
-	view := c.store.rosterView
-	view.Nodes = &Nodes{All: view.Nodes.All[:1:1], Alone: true}
-	if readsOnlyFormat1 {
-		view.Nodes.All = append(view.Nodes.All, Node{Status: Status{ID: 2, Workers: 1, ReadsOnlyFormat1: true}})
-	}
-	c.store.SetRosterView(c.now, &view)
-}
-
 // checkPosition compares the client's position with its reader.
 func (c *partsClient) checkPosition() {
 	c.t.Helper()
@@ -147,7 +137,7 @@ func TestPositionInPartsEqualsTheWholeOne(t *testing.T) {
 			case action < 79:
 				c.run(random.Int64N(2 * minute))
 			case action < 80:
-				c.setPeerFormat(random.IntN(4) == 0)
+				c.reader.acceptsParts = random.IntN(4) != 0 // as after a resume by another library
 			default:
 				c.checkPosition()
 			}
@@ -233,18 +223,6 @@ func TestClientCannotChangeItsBase(t *testing.T) {
 	}
 }
 
-func TestRollbackReplacesThePositionAtOnce(t *testing.T) {
-	c := newPartsClient(t)
-	c.subscribeToMany(100)
-
-	c.setPeerFormat(true)
-	c.store.Tick(c.now)
-
-	if got := body(t, c.position)[0]; got != positionFormat1 {
-		t.Errorf("beside the previous release, the position has the format %d, want %d", got, positionFormat1)
-	}
-}
-
 // FuzzPositionWithBase signs its input, as a client of a cluster without an identity secret can.
 func FuzzPositionWithBase(f *testing.F) {
 	c := newPartsClient(f)
@@ -268,7 +246,7 @@ func FuzzPositionWithBase(f *testing.F) {
 		text := []byte(encoding.EncodeToString(lists) + "~" + encoding.EncodeToString(amendment))
 
 		var e messageEncoder
-		c.reader.beginPosition(&e, positionFormatVersion)
+		c.reader.beginPosition(&e)
 		e.writeFlags(true, true)
 		e.writeBaseReference(&positionBase{digest: sha256.Sum256(text)}, c.now)
 		token := c.store.signer.encodeToken(purposePositionToken, "ann", append(e.buf, progress...))

@@ -117,16 +117,3 @@ func TestIdleSequencesLeaveThePosition(t *testing.T) {
 		t.Errorf("the position lists %d streams, want the 3 of the last five minutes", got)
 	}
 }
-
-func TestAgesInAPositionShowTheOrderOfUse(t *testing.T) {
-	c := newCrowd(t, 1)
-	c.chat(200)
-	c.readers[0].sendPosition()
-
-	sequences := c.positionOf(0).onceSequences
-	for i := 1; i < len(sequences); i++ {
-		if sequences[i].lastUsedAt >= sequences[i-1].lastUsedAt {
-			t.Fatalf("stream %d is not older than the one before it, so release 0.9 would reorder them", i)
-		}
-	}
-}

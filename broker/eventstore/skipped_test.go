@@ -6,26 +6,22 @@ import (
 	"testing"
 )
 
-// Ranges beyond the limits, and those that release 0.7 has passed on, must widen to all
-// subscriptions.
+// Ranges beyond the limits must widen to all subscriptions.
 func TestSkippedRangesSurviveAResume(t *testing.T) {
 	for name, test := range map[string]struct {
-		sequences, subscriptions       uint64
-		isPassedOn, isExact, isFormat2 bool
+		sequences, subscriptions uint64
+		isExact, acceptsParts    bool
 	}{
-		"within the limits":          {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true},
-		"many subscriptions":         {sequences: 1, subscriptions: 3 * maxSkippedRanges},
-		"many streams":               {sequences: maxListedSequences - 10, subscriptions: 3},
-		"packed streams":             {sequences: maxSequencesPerReader, subscriptions: 3},
-		"format 2":                   {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true, isFormat2: true},
-		"format 2 with a base":       {sequences: 20, subscriptions: 2, isExact: true, isFormat2: true},
-		"format 2 with many streams": {sequences: maxSequencesPerReader, subscriptions: 3, isFormat2: true},
-		"passed on":                  {sequences: 1, subscriptions: 3, isPassedOn: true},
+		"within the limits":      {sequences: 4, subscriptions: maxSkippedRanges - 1, isExact: true},
+		"many subscriptions":     {sequences: 1, subscriptions: 3 * maxSkippedRanges},
+		"many streams":           {sequences: maxSequencesPerReader, subscriptions: 3},
+		"in a base":              {sequences: 20, subscriptions: 2, isExact: true, acceptsParts: true},
+		"many streams in a base": {sequences: maxSequencesPerReader, subscriptions: 3, acceptsParts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 1))
 			s := New(Config{}, silentHost{})
-			r, _ := s.Resume(1, &Resume{AcceptsParts: test.isFormat2})
+			r, _ := s.Resume(1, &Resume{AcceptsParts: test.acceptsParts})
 			skipped := map[uint64][]skippedRange{}
 			for id := range test.subscriptions + 1 { // starts with allSubscriptions
 				if id != allSubscriptions {
@@ -39,11 +35,6 @@ func TestSkippedRangesSurviveAResume(t *testing.T) {
 				}
 			}
 			text := slices.Clone(r.encodePosition())
-			if test.isPassedOn {
-				b := body(t, text)
-				b[1]++ // the issuer
-				text = s.signer.encodeToken(purposePositionToken, "", b)
-			}
 			p, err := s.ParsePosition(1, "", text)
 			if err != nil {
 				t.Fatal(err)
@@ -58,7 +49,7 @@ func TestSkippedRangesSurviveAResume(t *testing.T) {
 				for _, own := range ranges[1:] {
 					for n := range uint64(25) {
 						want := slices.ContainsFunc(ranges, func(k skippedRange) bool {
-							return (k == own || k == ranges[0] || test.isPassedOn) && k.after < n && n <= k.upTo
+							return (k == own || k == ranges[0]) && k.after < n && n <= k.upTo
 						})
 						got := x.skippedAfter < n && n <= x.skippedUpTo && x.mayLack(own.subscription, n)
 						if got != want && (want || test.isExact) {

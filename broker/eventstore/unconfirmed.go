@@ -144,8 +144,7 @@ func (s *OnceSequence) RepeatFrom(n uint64) {
 }
 
 // MarkRepeat adds the milliseconds since its original to a repeated publication. They travel as a
-// last dependency whose N is 0, which orders nothing, also in release 0.13. o is valid until the
-// next call.
+// last dependency whose N is 0, which orders nothing. o is valid until the next call.
 func (s *Store) MarkRepeat(o *wire.OnceSequencePosition, millis uint64) {
 	after := o.After
 	if len(after) == wire.MaxOnceSequenceDependencies {

@@ -51,10 +51,6 @@ type Status struct {
 	// Earlier ones may have been acknowledged by former replicas, or without one.
 	Debt    uint64
 	Leaving bool // the node is shutting down
-	// ReadsOnlyFormat1 is set if the node cannot read the current format of positions. Release 0.13
-	// sets it in every record that it sends, so a node's own status corrects what that release has
-	// reported about it.
-	ReadsOnlyFormat1 bool
 }
 
 // Node is an incarnation that this node knows of.

@@ -738,9 +738,9 @@ var deliveryMutants = []mutant{
 		"an orphaned retry is reported on other topics",
 	},
 	{
-		"broker/eventstore/position_format1.go",
-		"\tp.attachSkippedRanges(rangesByID)\n",
-		"",
+		"broker/eventstore/position_sequences.go",
+		"x.skippedRanges = append(x.skippedRanges, skippedRange{",
+		"_ = append(x.skippedRanges, skippedRange{",
 		"a resume widens the skipped ranges to all topics",
 	},
 	{

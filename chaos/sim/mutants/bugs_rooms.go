@@ -9,12 +9,6 @@ var roomMutants = []mutant{
 		"rooms: a volatile event is replayed",
 	},
 	{
-		"broker/eventstore/position_format1_packed.go",
-		"if visited <= listedCount ||",
-		"if visited <= sequenceCount ||",
-		"rooms: a position lacks its packed streams",
-	},
-	{
 		"broker/eventstore/sequences_list.go",
 		"\tl.unchangedEnd = min(l.unchangedEnd, i)\n",
 		"",

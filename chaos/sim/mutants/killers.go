@@ -159,7 +159,6 @@ var killingRunsByMutant = map[string]mutantRun{
 	"replays: each source's page is delivered when it arrives":                     {1, "--swarm --calm --with replays,small-limits"},
 	"replays: held events do not wait for an awaited page":                         {1, "--swarm --calm --with replays,small-limits"},
 	"replays: the offset of a peer's clock is ignored":                             {1, "--swarm --calm --with replays,small-limits"},
-	"rooms: a position lacks its packed streams":                                   {3, "--swarm --calm --with rooms"},
 	"rooms: a volatile event is replayed":                                          {1, "--swarm --calm --with rooms"},
 	"roundrobin does not rotate":                                                   {7, "--swarm --calm --with clients"},
 	"seen events are replayed":                                                     {94000000, "--swarm --with resumers"},

@@ -46,7 +46,7 @@ func (o *OnceSequencePosition) IsRepeat() bool {
 }
 
 // repeatInHistory marks a repeat in OnceSequencePosition.Older of a HistoryRecord. It keeps the size
-// of all attempts equal, and release 0.13 stores and forwards it.
+// of all attempts equal.
 const repeatInHistory = 1
 
 // InHistory returns the position as a HistoryRecord has it. The dependencies only order live

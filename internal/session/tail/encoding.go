@@ -150,9 +150,7 @@ func parseRecord(b []byte) (x Record, err error) {
 		p.Raw = r.ReadText()
 	}
 
-	if len(r.Unread) > 0 { // a node of release 0.13 sends no agent
-		readTexts(&r, &x.Agent)
-	}
+	readTexts(&r, &x.Agent)
 	return x, r.Err()
 }
 

@@ -22,13 +22,14 @@ import (
 //	    then the digest of that state, unless the order is 0; then the cursor of its retained events, if a flag announces one
 //	in the same form, their retained values (eventid_values.go)
 //	the events seen since the position
-//	a list of events that only release 0.13 uses, and the passed events
+//	a list of events that is unused, but that release 0.14 expects, and the passed events
 //	a checksum of the user, the preceding fields and the position
 //
 // A topic with retained events has no history, so the version of its value takes the place of the
 // count, plus valueVersionOffset.
 //
-// Clients store ids across upgrades of the router, so another format needs another version.
+// Clients keep their ids during an upgrade and a rollback, so a release must read those of the
+// previous one, and write what that can read.
 //
 // The checksum detects a damaged id and one of another user, but a client can compute it. Forging
 // an id gains nothing: the topics come from the request and are authorized as usual, the router

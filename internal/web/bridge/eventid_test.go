@@ -21,7 +21,7 @@ var sampleID = eventID{
 	passed: []topicEvent{newTopicEvent(2, 78)},
 }
 
-// sampleIDText must stay readable, because clients store ids across upgrades.
+// sampleIDText must stay readable for one release, because clients keep their ids during an upgrade.
 const sampleIDText = "1.AwECAwAAAAAAAAAAAAMAAAAJATKAgICAgCAAAAAFAAAACgIAAAAAAAsEAAABbQIAAAAAAAAAAQEgAAAAAAAAAQEAAAAAAABNAQIAAAAAAABOmON5uQ.a-position"
 
 func TestEventIDFormat(t *testing.T) {

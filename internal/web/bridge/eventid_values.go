@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Release 0.13 rejects an id with further fields, but ignores the topics that its request lacks. The
+// A reader rejects an id with further fields, but ignores the topics that its request lacks. The
 // values therefore take the place of the cursor in further topics:
 //
 //   - The names and versions of a pattern's values have the complement of the pattern's digest. They
