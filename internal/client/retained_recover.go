@@ -1,18 +1,11 @@
 package client
 
 import (
-	"slices"
-
-	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
-// This file requests the retained events again for handlers that may have missed a value.
-//
-// After a planned move, and with keep, a handler needs every live event. But a retained event can
-// overtake live ones, and the handler would go back to older values. The first request is therefore
-// a probe, whose events are not delivered. A second one follows for those that do not arrive as
-// live events either.
+// This file requests the retained events again for handlers that may have missed a value. They can
+// overtake live events, which the handlers then skip by their versions (retained.go).
 //
 // In the end, the client lists the values that the new session has not confirmed. The router knows
 // which of them are gone or lost.
@@ -21,15 +14,9 @@ import (
 // messages.
 const missingPerRequest = 64
 
-// afterRetainedEvents calls done, with client.mu held, once all retained events of a subscription
-// have arrived, or with an error. To detect that, it sends SUBSCRIBE again, because the router
-// responds only after the last retained event. The caller holds client.mu.
-func (s *session) afterRetainedEvents(sub *Subscription, done func(error)) {
-	s.repeatSubscribe(sub, nil, done)
-}
-
 // repeatSubscribe sends SUBSCRIBE again without requesting the retained events, and calls done with
-// client.mu held. missing is the option x_missing. The caller holds client.mu.
+// client.mu held. The router responds only after the last retained event of an earlier request.
+// missing is the option x_missing. The caller holds client.mu.
 func (s *session) repeatSubscribe(sub *Subscription, missing []string, done func(error)) {
 	c := s.client
 	opt := codec.SubscribeOptions{
@@ -49,42 +36,12 @@ func (s *session) repeatSubscribe(sub *Subscription, missing []string, done func
 	})
 }
 
-// confirmAllRetainedArrived clears sub.retainedEventsPending once all its retained events have
-// arrived. If the session ends first, the next one requests them again. The caller holds client.mu.
-func (s *session) confirmAllRetainedArrived(sub *Subscription) {
-	s.afterRetainedEvents(sub, func(err error) {
-		if err == nil && sub.session == s && !s.isMuted.Load() {
-			sub.retainedEventsPending = false
-		}
-	})
-}
-
-// updateStaleness decides at a new session's SUBSCRIBED whether the retained events have yet to be
-// requested. sub.session is still the previous session. The caller holds client.mu.
-func (sub *Subscription) updateStaleness(requestedRetained bool) {
-	if sub.retainedFilter == nil {
-		return
-	}
-
-	isMove := sub.session != nil && sub.session.isInPlannedMove()
-	isResumedPattern := sub.isKept && !isMove && sub.match != wamp.Exact
-	sub.retainedFilter.startSession(isResumedPattern, sub.isStale || sub.retainedEventsPending)
-
-	// A move or a resume loses no event, but it can lose a correction or a cleared event.
-	sub.isStale = !requestedRetained
-	sub.needsProbe = isMove || sub.isKept
-
-	// Any other subscription requests the retained events in each session.
-	sub.retainedEventsPending = requestedRetained && sub.isKept
-}
-
 // markStale records that the handlers of a subscription id may have missed a value, and requests
 // the retained events for those that want them. The caller holds client.mu.
 func (s *session) markStale(id uint64) {
 	handlers := s.handlersOf(id)
 	for _, sub := range handlers {
 		sub.isStale = sub.retainedFilter != nil
-		sub.needsProbe = true
 	}
 	for _, sub := range handlers {
 		s.recoverRetained(sub)
@@ -167,52 +124,11 @@ func (s *session) onRetainedRecovered(sub *Subscription, id uint64) {
 		s.releaseSubscription(sub)
 	}
 
-	var probing []*Subscription
 	for _, o := range s.handlersOf(id) {
-		if !o.mayRecoverIn(s) {
-			continue
+		if o.mayRecoverIn(s) {
+			o.isStale = false
+			o.retainedFilter.expectRetained(s)
 		}
-
-		o.isStale = false
-		o.retainedFilter.expectRetained(s)
-		switch {
-		case o.needsProbe:
-			o.needsProbe = false
-			o.retainedFilter.startProbe()
-			probing = append(probing, o)
-		case o.isKept:
-			o.retainedEventsPending = true
-			s.confirmAllRetainedArrived(o)
-		}
-	}
-
-	if len(probing) == 0 {
-		s.continueRecovery(id)
-		return
-	}
-	s.afterRetainedEvents(probing[0], func(err error) {
-		s.client.goroutines.Go(func() { s.finishProbe(id, probing, err) })
-	})
-}
-
-// finishProbe marks the handlers as stale that still lack a retained event when the live events
-// have caught up. err is set if the probe's events may not all have arrived.
-func (s *session) finishProbe(id uint64, handlers []*Subscription, err error) {
-	lacksEvent := func(sub *Subscription) bool { return sub.retainedFilter.hasUnseenEvents() }
-	if slices.ContainsFunc(handlers, lacksEvent) {
-		s.catchUp()
-	}
-
-	c := s.client
-	c.mu.Lock()
-	defer c.unlockAndRunDeferred()
-	if c.activeSession != s { // onSubscribed ends the probe in the next session
-		return
-	}
-
-	for _, sub := range handlers {
-		sub.isStale = sub.isStale || err != nil || lacksEvent(sub)
-		sub.retainedFilter.endProbe(err == nil)
 	}
 	s.continueRecovery(id)
 }

@@ -137,24 +137,22 @@ func TestResumedStreamGetsTheStoredValue(t *testing.T) {
 
 			next := first.reconnect(parameters)
 			next.sendRetained(valueEvent(3, storedVersion, asRetained))
-			next.confirm("session.flush")
-			next.sendRetained(valueEvent(3, storedVersion, asRetained))
 
 			next.expectShown("3")
 		})
 	}
 }
 
-func TestRepeatedRetainedEventOvertakesNoLiveOne(t *testing.T) {
+func TestResumedStreamSkipsTheValuesThatTheStoredOneHasOvertaken(t *testing.T) {
 	forBothMatches(t, func(t *testing.T, parameters string) {
 		first := openWithValues(t, parameters, valueEvent(1, 10, asRetained))
 		first.expectShown("1")
 
 		next := first.reconnect(parameters)
 		next.sendRetained(valueEvent(3, 30, asRetained))
-		next.confirm("session.flush", valueEvent(2, 20, asLive), valueEvent(3, 30, asLive))
+		next.send(valueEvent(2, 20, asLive), valueEvent(3, 30, asLive), valueEvent(4, 40, asLive))
 
-		next.expectShown("2 3")
+		next.expectShown("3 4")
 	})
 }
 

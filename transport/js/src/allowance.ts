@@ -11,8 +11,6 @@ interface AllowanceHost {
 /** Changes that nobody waits for leave some of the allowance to new subscriptions. */
 export const backgroundShare = 0.8;
 export const subscribeShare = 0.9;
-/** From this share on, the node takes changes from the burst of the session's other messages. */
-export const fullShare = 0.95;
 
 /**
  * Follows the node's token bucket for subscribing, registering and their reverse. When that is empty, the node stops

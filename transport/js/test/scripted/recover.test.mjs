@@ -325,22 +325,19 @@ for (const keep of [false, true]) {
   });
 }
 
-await test("a resume requests the retained events of a pattern again, and only checks them once the router has sent them all", async (c) => {
+await test("each resume requests the retained events of a pattern once", async (c) => {
   const {session} = await open(c);
-  c.nodes[0].intercept = (_, m) => m[3] === "com." && !m[2].get_retained;
   await session.subscribe("com.", () => {}, {match: "prefix", getRetained: true, keep: true});
   const requests = (i) => heard(c.nodes[i], 32, "com.").map((m) => !!m[2].get_retained);
 
   for (const i of [0, 1]) {
-    await until(() => requests(i).length === 2 + i, "the repeated SUBSCRIBE");
     await session.call("com.slow");
     c.cut(c.nodes[i], true);
+    await until(() => requests(i + 1).includes(true), "the request for the retained events");
   }
-  await until(() => session.url === c.urls[2], "the third node");
-  await until(() => requests(2).length === 3, "the check");
   await session.call("com.any");
 
-  assert.deepEqual([0, 1, 2].map(requests), [[true, false], [false, true, false], [false, true, false]]);
+  assert.deepEqual([0, 1, 2].map(requests), [[true], [false, true], [false, true]]);
 });
 
 await test("duplicates are skipped however long a drain takes", async (c) => {
