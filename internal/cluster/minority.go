@@ -72,15 +72,16 @@ func (c *Cluster) updateMinority(now int64) {
 // countReachedAndLost counts a suspect peer as reached until it is silent, so that a doubt moves no
 // client.
 func (c *Cluster) countReachedAndLost() (reached, lost int) {
-	reached, lost = 1, len(c.MissingNodes())
+	missing := c.MissingNodes()
+	reached, lost = 1, len(missing)
 	for p := range c.Peers {
 		switch {
 		case p.state == gossip.Suspect && p.silenceState.isSilent():
 			lost++
 		case p.isRoutable():
 			reached++
-		case p.isAlive && p.hiddenState.routedIncarnation.IsZero() && lost > 0:
-			lost-- // MissingNodes lists a node that is joining
+		case p.isJoining() && slices.Contains(missing, p.name):
+			lost--
 		}
 	}
 
@@ -88,6 +89,12 @@ func (c *Cluster) countReachedAndLost() (reached, lost int) {
 		lost += len(c.membership.seeds.unconfirmed())
 	}
 	return reached, lost
+}
+
+// isJoining reports whether membership announces an incarnation that this node has yet to route to.
+// Being alive is not enough, because membership notices a partition later than the links do.
+func (p *Peer) isJoining() bool {
+	return p.isAlive && p.announcedBy != p.hiddenState.routedIncarnation
 }
 
 // probeIdleLinks is called when the link to a peer becomes suspect. This node's other links may have
