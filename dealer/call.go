@@ -698,8 +698,9 @@ func (d *Dealer) refusesCall(slot uint32, uri []byte) bool {
 // runCallHooks runs the hooks on a CALL and reports whether to route it. If it returns false, it
 // has already sent the error to the caller.
 func (d *Dealer) runCallHooks(slot uint32, m *codec.Message) bool {
-	if string(m.URI) == wamp.ProcedureRenew { // hooks never see credentials
-		return true
+	switch string(m.URI) {
+	case wamp.ProcedureRenew, wamp.ProcedureUnconfirmed, wamp.ProcedureReplace:
+		return true // hooks never see credentials, and cannot keep a client from changing nodes
 	}
 
 	outcome, uri, text := d.host.RunHooks(slot, hook.Call, m.URI, m.Dict, &m.Payload)

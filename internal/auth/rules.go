@@ -231,6 +231,13 @@ func NeedsExactRule(a Action, uri string) bool {
 	return false
 }
 
+// IsExemptFromRules reports whether an action is allowed whatever the rules say. A client needs
+// these calls to leave a node that is cut off without losing acknowledged events. They concern only
+// the caller, who has to present a signed token.
+func IsExemptFromRules(a Action, uri string) bool {
+	return a == Call && (uri == wamp.ProcedureUnconfirmed || uri == wamp.ProcedureReplace)
+}
+
 // AllowsExactly reports whether an exact rule without placeholders allows the action for the URI.
 func (r *Rules) AllowsExactly(a Action, uri string) bool {
 	return slices.ContainsFunc(r.compiledRules, func(x *compiledRule) bool {
@@ -300,6 +307,10 @@ func (r *Rules) DecidePersonal(subject *Subject, a Action, m wamp.Match, uri str
 }
 
 func decideURI(list []*compiledRule, subject *Subject, a Action, uri string) Verdict {
+	if IsExemptFromRules(a, uri) {
+		return Verdict{Allowed: true}
+	}
+
 	// the highest specificity of a matching rule of each kind; -1 for none
 	allowRank := -1
 	denyRank := -1

@@ -325,3 +325,24 @@ func TestPrivilegedProceduresNeedExplicitRule(t *testing.T) {
 		}
 	}
 }
+
+func TestNoRuleDeniesTheCallsOfAMove(t *testing.T) {
+	rules, err := NewRules([]Rule{
+		{URI: "", Match: wamp.Prefix, Deny: ActionsOf(Call)},
+		{URI: wamp.ProcedureReplace, Match: wamp.Exact, Deny: ActionsOf(Call)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for procedure, want := range map[string]Verdict{
+		wamp.ProcedureUnconfirmed: {Allowed: true},
+		wamp.ProcedureReplace:     {Allowed: true},
+		wamp.ProcedureResume:      {},
+		wamp.ProcedureFlush:       {},
+	} {
+		if got := rules.Decide(Call, wamp.Exact, procedure); got != want {
+			t.Errorf("the verdict on %s is %+v, want %+v", procedure, got, want)
+		}
+	}
+}

@@ -386,3 +386,17 @@ func TestHookAllocs(t *testing.T) {
 		}
 	}
 }
+
+func TestHooksCannotRefuseTheCallsOfAMove(t *testing.T) {
+	refuse := hookFunc(func(*hook.Message) hook.Verdict { return hook.Verdict{Action: hook.Refuse} })
+	c := clusterWithHooks(t, 1, &hook.Installed{Hook: refuse})
+
+	for _, procedure := range []string{wamp.ProcedureUnconfirmed, wamp.ProcedureReplace} {
+		a := c.Join(procedure, 0, 0, wamp.JSON)
+		c.SendAndSettle(a, fmt.Sprintf(`[48,1,{},%q,["forged"]]`, procedure))
+
+		if len(a.Received) != 1 || !strings.Contains(a.Received[0], "the argument") {
+			t.Errorf("a call of %s got %q, want the procedure's own error", procedure, a.Received)
+		}
+	}
+}

@@ -121,6 +121,8 @@ func explainRoles(r *route.Realm, queriedURI string) []any {
 			}
 
 			switch {
+			case auth.IsExemptFromRules(auth.Action(a), uri):
+				allowed = append(allowed, action)
 			case auth.NeedsExactRule(auth.Action(a), uri) &&
 				(role.Rules == nil || !role.Rules.AllowsExactly(auth.Action(a), uri)):
 				continue

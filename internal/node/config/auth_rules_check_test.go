@@ -37,6 +37,9 @@ func TestWarningsAboutIneffectiveRules(t *testing.T) {
 			"exception to a deny", "prefix_first",
 			[]string{allowAll, `{uri: a., match: prefix, deny: call}`, `{uri: a.b, allow: call}`}, "",
 		},
+		{"procedure without rules", "prefix_first", []string{`{uri: kleeblatt.session.replace, deny: call}`},
+			`5: role guest: the exact rule "kleeblatt.session.replace" has no effect on call, ` +
+				`because no rule applies to that procedure: remove it`},
 		{"disclosure", "prefix_first", []string{allowAll, `{uri: a.b, allow: call, disclose: caller}`}, ""},
 		{"privileged procedure", "prefix_first", []string{allowAll, `{uri: wamp.session.kill, allow: call}`}, ""},
 		{
