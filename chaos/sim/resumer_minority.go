@@ -47,6 +47,9 @@ func (c *resumingConnection) onMinorityNotice(m *codec.Message) {
 	}
 
 	c.minorityToken = codec.ReadValue(c.serializer, notice.Token)
+	if c.search == nil && !c.isFormer() {
+		r.publisher.OnSearchStarted(time.Duration(c.now()))
+	}
 	if (c.search == nil || c.reach < c.search.reach) && !c.isFormer() {
 		c.search = &minoritySearch{from: c, reach: c.reach, schedule: resume.Search{HasOneURL: r.usesBalancer}}
 		r.searchDialTimes = nil
@@ -115,6 +118,14 @@ func (s *minoritySearch) onAccepted(x *resumingConnection) {
 	r := old.client
 	if !s.isActive() {
 		x.sendGoodbye()
+		return
+	}
+
+	if stay := r.publisher.RemainingStay(time.Duration(old.now()), resume.MaxStay); stay > 0 {
+		r.randomClients.env.writeTrace("%v stays in session %v for %v", r.application, old, stay)
+		x.afterEnd = nil
+		x.sendGoodbye()
+		r.randomClients.env.scheduleAfter(stay, s.startRound)
 		return
 	}
 

@@ -56,6 +56,7 @@ type publicationQueue struct {
 	resume.Publisher[*publication]
 	sequenceName string // the random name that the client sends in x_once
 	suspensions  suspensions
+	cleared      clearedTopics
 
 	lastSerial    uint64
 	endedCount    uint64
@@ -81,6 +82,9 @@ func (c *Client) enqueuePublication(pub *publication, isStalled bool) error {
 	c.wantsToPublish = true
 
 	options := resume.AddOptions{WithoutOnce: !pub.retries, IsExempt: isStalled}
+	if pub.options != acknowledgedPublishOptions {
+		options.ExtraBytes = int32(max(pub.optionsSize()-pub.listBytes, 0))
+	}
 	if err := q.AddWith(pub, pub.size()+pub.listBytes, options); err != nil {
 		return err
 	}
@@ -244,6 +248,7 @@ func (c *Client) failPublications(cause error) {
 	}
 
 	q.Publisher = resume.Publisher[*publication]{}
+	q.cleared = clearedTopics{}
 	q.signalProgress()
 }
 
@@ -295,7 +300,7 @@ func (c *Client) sendDuePublications(mayLinger bool) {
 			q.setCaller(pub, reportedAsSent)
 		}
 
-		r := request{buildMessage: s.publicationBuilder(next, q.sequenceName)}
+		r := request{buildMessage: s.publicationBuilder(next, q.optionsOf(pub, next.OnceSeq), q.sequenceName)}
 		if pub.options.Acknowledge {
 			r.onResponse = func(m *codec.Message, err error) bool {
 				s.onPublishResponse(pub, m, err)
@@ -309,7 +314,11 @@ func (c *Client) sendDuePublications(mayLinger bool) {
 	}
 }
 
-func (s *session) publicationBuilder(next resume.Publication[*publication], sequenceName string) requestBuilder {
+func (s *session) publicationBuilder(
+	next resume.Publication[*publication],
+	baseOptions *codec.PublishOptions,
+	sequenceName string,
+) requestBuilder {
 	return func(dst []byte, request uint64) []byte {
 		pub := next.Key
 		s.beginPublishing(pub.options)
@@ -317,7 +326,7 @@ func (s *session) publicationBuilder(next resume.Publication[*publication], sequ
 			return pub.appendTo(dst, request)
 		}
 
-		options := *pub.options
+		options := *baseOptions
 		options.OnceSequence = sequenceName
 		options.OnceSequenceNumber = next.OnceSeq
 		options.AfterReceipt = next.AfterReceipt

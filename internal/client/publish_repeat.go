@@ -60,6 +60,11 @@ func (s *session) checkUnconfirmed() {
 
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		if q.MustAwaitEarlierNode(nodes) {
+			c.goroutines.Go(s.recheckUnconfirmed)
+			return true
+		}
+
 		q.OnUnconfirmed(s.sessionNumber, nodes)
 		q.endedCount++
 		c.sendDuePublications(false)
@@ -67,6 +72,21 @@ func (s *session) checkUnconfirmed() {
 	}, func(dst []byte, request uint64) []byte {
 		return codec.AppendCall(dst, s.serializer, request, nil, wamp.ProcedureUnconfirmed, p)
 	})
+}
+
+// recheckUnconfirmed asks again after a pause, unless another session has taken over.
+func (s *session) recheckUnconfirmed() {
+	c := s.client
+	if c.sleep(c.ctx, c.timers.LimitBackoff(resume.RecheckInterval)) != nil {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.activeSession == s && c.publications.IsAwaitingUnconfirmed() {
+		s.checkUnconfirmed()
+		c.sendDuePublications(false)
+	}
 }
 
 // endRepeat completes a repeat that has left the queue. Its caller has had the first outcome, so a

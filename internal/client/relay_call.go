@@ -89,6 +89,10 @@ func (r *Relay) sendCall(
 		return s.sendTestamentRequest(ctx, string(m.URI), payload, call)
 	}
 
+	if string(m.URI) == wamp.ProcedureRetainedClear {
+		call.onResponse = r.client.trackClear(m.Payload, call.onResponse)
+	}
+
 	if err := r.lockWriter(ctx, s); err != nil {
 		return 0, err
 	}

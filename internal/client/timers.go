@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"kleeblatt/internal/client/resume"
 )
 
 // The default values of [Timers].
@@ -30,6 +32,7 @@ const DefaultClosePatience = 15 * time.Second
 type Timers struct {
 	MaxBackoff time.Duration // an upper bound on the pause before any retry; the default is none
 	HeadStart  time.Duration // how long a planned move waits for a URL before it tries the next one too
+	MaxStay    time.Duration // how long a client that cannot repeat its publications stays in a minority
 
 	StuckHandler  time.Duration // how long requests wait behind a full backlog from which no message is taken
 	ClosePatience time.Duration // how long Close waits for the next response to a publication
@@ -62,6 +65,7 @@ func timersOf(ctx context.Context) Timers {
 	return Timers{
 		MaxBackoff:          t.MaxBackoff,
 		HeadStart:           cmp.Or(t.HeadStart, defaultHeadStart),
+		MaxStay:             cmp.Or(t.MaxStay, resume.MaxStay),
 		StuckHandler:        cmp.Or(t.StuckHandler, defaultStuckHandler),
 		ClosePatience:       cmp.Or(t.ClosePatience, DefaultClosePatience),
 		StepTimeout:         cmp.Or(t.StepTimeout, defaultStepTimeout),

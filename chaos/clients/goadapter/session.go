@@ -64,7 +64,7 @@ func timersOf(c *command) engine.Timers {
 		ReadHoldTime: timer("read"), DrainQuietTime: timer("quiet"), OutboxRecordTimeout: timer("record"),
 		MinKeepFor:   time.Millisecond,
 		SyncPatience: timer("patience"), SyncHole: timer("hole"), SyncSuspectRefresh: timer("suspect_refresh"),
-		HeadStart: timer("head_start"), ClosePatience: timer("close"),
+		HeadStart: timer("head_start"), ClosePatience: timer("close"), MaxStay: timer("stay"),
 	}
 }
 

@@ -37,6 +37,11 @@
 // [Publisher.OnUnconfirmed] queues them again under their old numbers, so that nodes that have them
 // drop the duplicates.
 //
+// A busy publisher may have forgotten some of them, and must not overtake those during a short
+// partition. [Publisher.RemainingStay] keeps it on its node, where it can go on publishing. That is
+// an estimate, and the connection can break, so [Publisher.MustAwaitEarlierNode] also holds the
+// publications back in a new session.
+//
 // # Search
 //
 // A [Search] is the schedule of the dials with which a client leaves a node in a minority.

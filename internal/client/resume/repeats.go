@@ -21,6 +21,21 @@ const (
 	MaxRememberedAge = 3 * time.Minute
 )
 
+// A forgotten publication cannot be repeated, and subscribers would discard it if a later one
+// overtook it. So the client publishes nothing on the larger side of a partition for as long as the
+// nodes promise to deliver everything: 25 s, and 5 s for their links to reconnect.
+const (
+	// MaxStay is how long such a client postpones its move out of a minority.
+	MaxStay = 30 * time.Second
+	// noticeDelay is how long a node usually takes to report a partition.
+	noticeDelay = 5 * time.Second
+	// maxAwaitedOutage is the Unconfirmed.Within up to which a client that has changed nodes holds its
+	// publications back. That time begins some seconds before the partition.
+	maxAwaitedOutage = 33 * time.Second
+	// RecheckInterval is the pause between its calls of kleeblatt.session.unconfirmed meanwhile.
+	RecheckInterval = time.Second
+)
+
 // Unconfirmed stands for an earlier node of the publisher's sequence, which the new node cannot
 // reach.
 type Unconfirmed struct {
@@ -46,13 +61,61 @@ func (p *Publisher[K]) CheckUnconfirmed(now time.Duration) (receipt string, must
 	p.routerSupportsRepeats = true
 	p.remembered.prune(now)
 
-	p.awaitingUnconfirmed = p.routerSupportsResume && p.remembered.count > 0 && p.latestReceipt != ""
+	hasPublished := p.remembered.count > 0 || p.remembered.hasForgottenSince(now-maxAwaitedOutage)
+	p.awaitingUnconfirmed = p.routerSupportsResume && hasPublished && p.latestReceipt != ""
 	p.unconfirmedCalledAt = now
 	return p.latestReceipt, p.awaitingUnconfirmed
 }
 
 // IsAwaitingUnconfirmed reports whether OnUnconfirmed may still add repeats to the queue.
 func (p *Publisher[K]) IsAwaitingUnconfirmed() bool { return p.awaitingUnconfirmed }
+
+// OnSearchStarted reports that the node is in a minority, and that the client looks for a better one.
+// A change of the node's reach does not count as a new search.
+func (p *Publisher[K]) OnSearchStarted(now time.Duration) { p.searchedAt = now }
+
+// RemainingStay returns how long the client must postpone the move to a node that its search has
+// found, or 0. maxStay is [MaxStay], except in tests.
+func (p *Publisher[K]) RemainingStay(now, maxStay time.Duration) time.Duration {
+	if !p.remembered.hasForgottenSince(p.searchedAt - noticeDelay) {
+		return 0
+	}
+	return max(p.searchedAt+maxStay-now, 0)
+}
+
+// MustAwaitEarlierNode reports whether the result of the call concerns a forgotten publication that
+// may still arrive. The caller then skips OnUnconfirmed, and starts over with CheckUnconfirmed after
+// [RecheckInterval].
+func (p *Publisher[K]) MustAwaitEarlierNode(nodes []Unconfirmed) bool {
+	forgotten := &p.remembered.lastForgotten
+	return forgotten.onceSeq != 0 && slices.ContainsFunc(nodes, func(node Unconfirmed) bool {
+		// Without a sign of a partition, the machine has probably failed, and waiting would save nothing.
+		isPartition := p.searchedAt != 0 && p.unconfirmedCalledAt-p.searchedAt <= node.Within
+		return isPartition && node.Within < maxAwaitedOutage && p.mayBeMissing(forgotten, node)
+	})
+}
+
+func (p *Publisher[K]) mayBeMissing(r *rememberedPublication[K], node Unconfirmed) bool {
+	return r.onceSeq <= node.LastOnceSeq && p.unconfirmedCalledAt-r.acknowledgedAt <= node.Within
+}
+
+// LastOnceSeq returns the highest sequence number that a publication has got.
+func (p *Publisher[K]) LastOnceSeq() uint64 { return p.lastOnceSeq }
+
+// Repeatable yields the keys of the remembered publications, and of the unacknowledged ones.
+func (p *Publisher[K]) Repeatable(yield func(K) bool) {
+	for i := range p.remembered.count {
+		if !yield(p.remembered.at(i).key) {
+			return
+		}
+	}
+
+	for i := range p.queue {
+		if !yield(p.queue[i].key) {
+			return
+		}
+	}
+}
 
 // OnUnconfirmed reports the result of the call, or nil after an ERROR. It moves the publications that
 // may be missing, and all later ones, back into the queue, and returns their number. Each of them
@@ -65,9 +128,7 @@ func (p *Publisher[K]) OnUnconfirmed(session uint64, nodes []Unconfirmed) (repea
 
 	for i := range p.remembered.count {
 		r := p.remembered.at(i)
-		mayBeMissing := func(node Unconfirmed) bool {
-			return r.onceSeq <= node.LastOnceSeq && p.unconfirmedCalledAt-r.acknowledgedAt <= node.Within
-		}
+		mayBeMissing := func(node Unconfirmed) bool { return p.mayBeMissing(r, node) }
 		if slices.ContainsFunc(nodes, mayBeMissing) {
 			repeats := p.remembered.takeFrom(i)
 			p.requeue(repeats)
@@ -103,6 +164,12 @@ type publicationRing[K comparable] struct {
 	slots        []rememberedPublication[K] // the length is 0 or a power of two
 	first, count int
 	bytes        int
+	// lastForgotten has only the number and the time of the publication that was dropped last.
+	lastForgotten rememberedPublication[K]
+}
+
+func (r *publicationRing[K]) hasForgottenSince(t time.Duration) bool {
+	return r.lastForgotten.onceSeq != 0 && r.lastForgotten.acknowledgedAt >= t
 }
 
 func (r *publicationRing[K]) at(i int) *rememberedPublication[K] {
@@ -148,6 +215,9 @@ func (r *publicationRing[K]) prune(now time.Duration) {
 
 func (r *publicationRing[K]) dropOldest() {
 	oldest := r.at(0)
+	r.lastForgotten.onceSeq = oldest.onceSeq
+	r.lastForgotten.acknowledgedAt = oldest.acknowledgedAt
+
 	r.bytes -= oldest.bytes
 	*oldest = rememberedPublication[K]{}
 	r.first = (r.first + 1) & (len(r.slots) - 1)

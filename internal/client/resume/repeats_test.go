@@ -105,3 +105,57 @@ func TestLimitsOfRememberedPublications(t *testing.T) {
 		}
 	}
 }
+
+// busyPublisher returns a publisher that has forgotten publication 1, which was acknowledged at the
+// second 100.
+func busyPublisher() *Publisher[int] {
+	p := new(Publisher[int])
+	p.StartSession(1, true)
+	p.AddWith(1, 0, AddOptions{ExtraBytes: MaxRememberedBytes})
+	p.Next(100 * time.Second)
+	p.OnPublished(1, 1, "r", 100*time.Second)
+	return p
+}
+
+func TestOnlyRecentlyForgottenPublicationsPostponeAMove(t *testing.T) {
+	for _, test := range []struct{ searchedAt, now, want time.Duration }{
+		{searchedAt: 103, now: 104, want: 29},
+		{searchedAt: 90, now: 104, want: 16},
+		{searchedAt: 103, now: 134, want: 0},
+		{searchedAt: 106, now: 107, want: 0},
+	} {
+		p := busyPublisher()
+		p.OnSearchStarted(test.searchedAt * time.Second)
+
+		if got := p.RemainingStay(test.now*time.Second, MaxStay); got != test.want*time.Second {
+			t.Errorf("a search from the second %d stays for %v at the second %d, want %d s",
+				test.searchedAt, got, test.now, test.want)
+		}
+	}
+}
+
+func TestNewSessionAwaitsForgottenPublications(t *testing.T) {
+	for name, test := range map[string]struct {
+		searchedAt time.Duration
+		node       Unconfirmed
+		want       bool
+	}{
+		"short partition":               {108 * time.Second, Unconfirmed{1, 11 * time.Second}, true},
+		"long partition":                {108 * time.Second, Unconfirmed{1, 40 * time.Second}, false},
+		"forgotten before it":           {108 * time.Second, Unconfirmed{1, 9 * time.Second}, false},
+		"published on a reachable node": {108 * time.Second, Unconfirmed{0, 11 * time.Second}, false},
+		"no notice":                     {0, Unconfirmed{1, 11 * time.Second}, false},
+		"notice of an earlier outage":   {50 * time.Second, Unconfirmed{1, 11 * time.Second}, false},
+	} {
+		p := busyPublisher()
+		p.OnSearchStarted(test.searchedAt)
+		p.StartSession(2, true)
+
+		if _, mustCall := p.CheckUnconfirmed(110 * time.Second); !mustCall {
+			t.Fatalf("%s: the publisher does not ask, although it has just forgotten a publication", name)
+		}
+		if got := p.MustAwaitEarlierNode([]Unconfirmed{test.node}); got != test.want {
+			t.Errorf("%s: MustAwaitEarlierNode returned %v, want %v", name, got, test.want)
+		}
+	}
+}

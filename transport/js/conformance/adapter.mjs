@@ -166,6 +166,7 @@ function toTiming(timers) {
   const timing = {
     maxBackoff: timers.max_backoff,
     headStart: timers.head_start,
+    maxStay: timers.stay,
     stepTimeout: timers.step,
     giveUpAfter: timers.give_up,
     keepalive: timers.keepalive,

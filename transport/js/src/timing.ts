@@ -9,6 +9,8 @@ export class Timing {
   maxBackoff = Infinity;
   /** How long a planned move waits for a URL before it tries the next one too. */
   headStart = 1000;
+  /** How long a client that cannot repeat its publications stays in a minority. */
+  maxStay = 30_000;
   /** A WebSocket that breaks within this time after opening may have been ended by a middlebox. */
   probation = 5000;
   /** How long a client polls before it tries WebSocket again. Firefox delays a WebSocket by up to a minute. */

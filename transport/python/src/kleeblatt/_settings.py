@@ -38,6 +38,8 @@ class Timings:
     patience: float = 1
     # How long a planned move waits for a URL before it tries the next one too.
     head_start: float = 1
+    # How long a client that cannot repeat its publications stays in a minority.
+    stay: float = 30
     # How long closing waits for the next acknowledgement. It suffices to leave a silent node for another.
     close: float = 15
 
