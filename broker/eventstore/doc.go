@@ -139,7 +139,8 @@
 // source before its first event (cover.go). It omits an early subscription, which the next node
 // therefore starts anew (early.go). The next node can therefore read any source that the
 // position lacks from its beginning, without repeating an event. A position outlasts the last
-// subscription, so that a later one starts after its events (unsubscribed.go).
+// subscription, so that a later one starts after its events (unsubscribed.go), and gets none of
+// their retries (exposure.go).
 //
 // A client may get only the part of a position that has changed (position_base.go). Those parts
 // travel in order too, and the signature covers the whole, so a wrong combination is refused. The
@@ -203,10 +204,6 @@
 //   - A replay may swap events that are a further 1 ms and one transit apart if a source has
 //     stopped (invariant 7).
 //   - Without x_barrier, the first events may have been published just before the subscription.
-//   - A reader without subscriptions keeps no cursors for unknown nodes (unsubscribed.go), because
-//     after a restart of the whole cluster they would cause a notice for each new subscription. If
-//     such a node appears later, a new subscription can get events without x_once that an ended
-//     one has had.
 //   - A subscription that is not kept drops retries only within its session, also if it becomes
 //     kept later. It skips a late retained event after a newer retained one, and with x_newest any
 //     late event after a newer one.

@@ -5,10 +5,10 @@ import "kleeblatt/internal/route/wire"
 // A reader discards a publication if the client has a later one of the same publisher sequence from
 // an earlier session. A subscription is exposed to that loss, and gets a notice, unless it began
 // after the client had received the later event: the publication is then older than the
-// subscription.
+// subscription. For the same reason, such a subscription does not get a retry of the event itself.
 //
 // A position carries that order to the next session as markers. A missing marker can cause a
-// needless notice, but never a silent loss.
+// needless notice or let that retry pass, but never causes a silent loss.
 
 // orderMarker records which seen events precede a subscription.
 type orderMarker struct {
@@ -43,6 +43,13 @@ func (r *SessionReader) mayLackPredecessorOfSeenEvent(id uint64, f *wire.Frame) 
 	return true
 }
 
+// wasSeenBeforeSubscription reports whether f is the retry of an event that the client had for
+// another subscription before this one began.
+func (r *SessionReader) wasSeenBeforeSubscription(id uint64, f *wire.Frame) bool {
+	return f.Flags&wire.FlagOnceSequence != 0 && r.receivedEvents.hasPublication(f.ID) &&
+		!r.mayLackPredecessorOfSeenEvent(id, f)
+}
+
 // exposeAllSubscriptions makes every subscription get such notices, also after a resume.
 func (r *SessionReader) exposeAllSubscriptions() {
 	seen := &r.receivedEvents
@@ -74,9 +81,7 @@ func (r *SessionReader) orderMarkersForPosition(entries []seenEventEntry, limit 
 			isPreceded = true
 		}
 
-		// Ages are in milliseconds, and one of 0 would also cover the events that the client
-		// reports with this position.
-		if isPreceded && r.store.now-at >= millisecond {
+		if isPreceded {
 			markers = append(markers, orderMarker{sub.id, at})
 			seen.areMarkersInPosition = true
 		}
@@ -88,8 +93,14 @@ func (e *messageEncoder) writeOrderMarkers(markers []orderMarker, now int64) {
 	e.writeCount(len(markers))
 	for _, m := range markers {
 		e.writeID(m.subscription)
-		e.writeAge(m.precededUpTo, now)
+		e.writeReportAge(m.precededUpTo, now)
 	}
+}
+
+// writeReportAge appends the age of a seen event or a marker. It adds one unit, because a marker of
+// age 0 would also cover the events that the client reports with this position.
+func (e *messageEncoder) writeReportAge(reportedAt, now int64) {
+	e.writeAge(reportedAt-millisecond, now)
 }
 
 func (d *messageDecoder) readOrderMarkers(now int64) (markers []orderMarker) {

@@ -11,7 +11,7 @@ import "slices"
 // The reader also keeps its cursors for unknown nodes, but only as a start. Such a node may be
 // behind a partition, or it may have ended in a restart of the whole cluster, which must not cause a
 // notice for each later subscription. The source therefore counts as ended and reported until its
-// node becomes known. The cursor expires like that of an ended source (restoreCursor), long after
+// node becomes known. The cursor expires like that of an ended source (hasExpired), long after
 // the events that precede it.
 
 // restoreWithoutSubscriptions restores what a position shows of the client's earlier events, if no

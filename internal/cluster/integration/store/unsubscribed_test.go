@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -245,5 +246,74 @@ func TestRestartOfTheWholeClusterCausesNoNoticeForALaterSubscription(t *testing.
 
 	w.session("a", 0).publish("t", 2)
 	w.Advance(5 * time.Second)
+	sub.has("1 2")
+}
+
+// No position covers the event, and its node is cut off, so only the client's report identifies the
+// retry.
+func TestRetryOfAReportedEventIsNotRepeatedToANewSubscription(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name string
+		move func(*subscriber)
+		want string
+	}{
+		{"the first subscription has ended", func(s *subscriber) {
+			s.topics = nil
+			s.connect("b")
+			s.subscribe("t.", true)
+		}, "1 t.:2"},
+		{"the client reconnects again", func(s *subscriber) {
+			s.topics = nil
+			s.connect("b")
+			s.subscribe("t.", true)
+			s.connect("b")
+		}, "1 t.:2"},
+		{"the first subscription continues", func(s *subscriber) {
+			s.connect("b")
+			s.subscribe("t.", true)
+		}, "1 t.a:2 t.:2"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newResumeWorld(t, 1, "a")
+			w.addAlone("b")
+			sub := w.subscriber("a", "t.a")
+			pub := &oncePublisher{w: w}
+			pub.connect("a")
+			pub.publish("t.a", 1)
+
+			c.move(sub)
+			pub.receipt = nil
+			pub.connect("b")
+			pub.publish("t.a", 1, 2)
+
+			w.Advance(time.Second)
+			if got := strings.Join(sub.events, " "); got != c.want {
+				t.Errorf("events: got %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// Positions omit an early subscription, and the client does not list one that has ended.
+func TestEventOfAnEndedEarlySubscriptionIsNotRepeatedToANewOne(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub := w.subscriber("a", "list")
+	pub := &oncePublisher{w: w}
+	pub.connect("b")
+	w.Hold("c", "a")
+	sub.subscribeEarly("job")
+	pub.emit("job", 1, 0)
+
+	sub.close()
+	sub.topics = []string{"list"}
+	w.Release("c", "a")
+	sub.connect("c")
+	sub.subscribe("job", true)
+	pub.connect("c")
+	pub.publish("job", 1, 2) // a retry, and a new event
+
+	w.Advance(time.Second)
 	sub.has("1 2")
 }
