@@ -135,6 +135,17 @@ func (s *scene) subscribeDuring(kind faultSeverity) *keptSubscription {
 	return k
 }
 
+// replace ends a subscription, and then starts another one.
+func (s *scene) replace(old *keptSubscription, topic string) *keptSubscription {
+	old.endedAt = s.now
+	s.wait(1)
+
+	k := s.app.subscribe(pattern{wamp.Exact, topic})
+	k.requestedAt = s.now
+	s.app.onSubscriptionStarted(s.connection, k)
+	return k
+}
+
 func TestDeliveryChecker(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -153,6 +164,16 @@ func TestDeliveryChecker(t *testing.T) {
 			s.get(s.wide, second)
 			s.get(s.exact, first)
 		}, ruleNoReorderings},
+		{"reordered after an ended subscription", func(s *scene) {
+			first := s.publish("v", true)
+			s.get(s.exact, s.publish("t.a", true))
+			s.get(s.replace(s.exact, "v"), first)
+		}, ruleNoReorderings},
+		{"again after an ended subscription", func(s *scene) {
+			p := s.publish("t.a", true)
+			s.get(s.exact, p)
+			s.get(s.replace(s.exact, "t.a"), p)
+		}, ruleNoDuplicates},
 		{"lost", func(s *scene) { s.publish("t.a", true) }, ruleNoUnannouncedLoss},
 		{"lost and announced", func(s *scene) {
 			s.fault(severeFault, 1)

@@ -761,4 +761,16 @@ var deliveryMutants = []mutant{
 		"",
 		"a past after a resume lacks an unrecorded event silently",
 	},
+	{
+		"broker/eventstore/unsubscribed.go",
+		"\tofUnknownNodes := r.unknownNodeCursors\n",
+		"\tofUnknownNodes := r.unknownNodeCursors[:0]\n",
+		"the last unsubscribe drops the cursors of unknown nodes",
+	},
+	{
+		"broker/eventstore/admit.go",
+		"!mayArriveAgain && r.wasSeenBeforeSubscription(id, f) {",
+		"false {",
+		"a new subscription gets the retry of a seen event",
+	},
 }

@@ -16,6 +16,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"a kept subscription starts although a renewal has forbidden it meanwhile":     {94000000, "--swarm --calm --with renewals"},
 	"a live node ignores its own tombstone":                                        {18, "--swarm --mode liveness"},
 	"a new incarnation loses the node's entries":                                   {19, "--swarm"},
+	"a new subscription gets the retry of a seen event":                            {1799580849000212, "--swarm --with churn"},
 	"a peer's new incarnation is sent the old sequence numbers":                    {94000004, "--swarm --with clients"},
 	"a peer's new incarnation must continue the old sequence numbers":              {94000004, "--swarm --with clients"},
 	"a reader keeps replaying a revoked subscription":                              {2, "--swarm --calm --with renewals"},
