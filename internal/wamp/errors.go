@@ -182,6 +182,13 @@ const (
 	// add callees.
 	ErrUnavailable = "wamp.error.unavailable"
 
+	// ErrCutOff means that the HTTP bridge has declined a publication with the query parameter
+	// `majority`, because the node is cut off from most of its cluster. Nothing was published.
+	//
+	// Remedy: Publish through another node. If all decline, omit the parameter. The backend
+	// libraries do both.
+	ErrCutOff = "kleeblatt.error.cut_off"
+
 	// ErrNoHistory means that a client requested the last events of a topic that has no history of
 	// its own, or tried to clear that history.
 	//

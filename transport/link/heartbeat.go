@@ -28,7 +28,8 @@ func (h *heartbeatState) measureExtraDelay(now, ping int64) int64 {
 
 // failureDetector is the failure detector for both directions of the current connection.
 type failureDetector struct {
-	lastReceivedAt int64 // when bytes last arrived
+	lastReceivedAt int64 // when bytes last arrived, plus the stalls since then
+	lastReadAt     int64 // the same without the stalls
 	// set if the peer may not be receiving, so that incoming data alone does not bring the link up
 	awaitingEcho bool
 	// until this time the peer's reports that it receives nothing are ignored, because this process
@@ -42,6 +43,11 @@ type failureDetector struct {
 
 	inputLag inputLag
 	contact  provenContact
+}
+
+func (d *failureDetector) recordInput(now int64) {
+	d.lastReceivedAt = now
+	d.lastReadAt = now
 }
 
 // resetForNewConn restarts detection for a connection that has just authenticated.

@@ -34,7 +34,7 @@ func (m *Machine) Receiving(now int64, conn uint64) {
 	}
 
 	d := &m.failureDetector
-	d.lastReceivedAt = now
+	d.recordInput(now)
 	switch {
 	case d.inputLag.frameStartedAt == 0:
 		d.inputLag.frameStartedAt = now

@@ -22,11 +22,14 @@ import (
 // one of a minute or more.
 const frozenNodePatience = 30 * time.Second
 
-// fakeNode records the bodies of the POST requests that reach it, and can stop responding.
+// fakeNode records the bodies of the POST requests that reach it. It can stop responding, or
+// report that it is cut off.
 type fakeNode struct {
 	*e2e.Node
 	isFrozen          atomic.Bool
 	freezesAtNextPost atomic.Bool
+	isCutOff          atomic.Bool
+	streamCount       atomic.Int64
 
 	mu     sync.Mutex
 	bodies []string
@@ -34,7 +37,15 @@ type fakeNode struct {
 
 func startFakeNode(t *testing.T) *fakeNode {
 	n := new(fakeNode)
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if n.isCutOff.Load() && r.URL.Query().Has("majority") {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		if r.URL.Path == "/subscribe" {
+			n.streamCount.Add(1)
+		}
+
 		// Reading the body would send 100 Continue, which a frozen process does not do.
 		if r.Method == http.MethodPost && !n.isFrozen.Load() {
 			n.record(r.Body)
