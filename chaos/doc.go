@@ -5,10 +5,10 @@
 //	sim      deterministic simulation of whole clusters, with faults, checkers and mutants
 //
 //	faults   real processes under faults
-//	  continuity     scenes of faults, for the delivery guarantee and for plain clients
 //	  durability     durable realms whose nodes are killed or get damaged files
 //	  fleet          the outbox, with devices that lose network and power; written in Python
 //	  netlab         the network namespaces, partitions and delays that these tests use
+//	  partition      scenes of network faults, for clients without recovery
 //	  partitiondemo  the program of "make demo-partition"
 //
 //	clients  the suite that checks client libraries against the client specification

@@ -74,10 +74,6 @@ jobs:
             command: make processes SUITES=applications
           - name: partitions
             command: bin/kleeblatt-chaos partition --faults 50 --seed $(date +%s)
-          - name: recovery
-            command: >-
-              PYTHONPATH=$PWD/transport/python/src .ci/with-clients bin/kleeblatt-chaos continue
-              --clients 32 --topics 16 --rate 300 --kills 0 --faults 50 --crowd 10000 --seed $(date +%s)
           - name: board on PostgreSQL
             command: .ci/board postgres
           - name: backend guides

@@ -1,5 +1,5 @@
 // Package plain is the workload of the partition test: WAMP clients that use no recovery, and the
-// checks of what they see. Package continuity starts the nodes and injects the faults.
+// checks of what they see. Package partition starts the nodes and injects the faults.
 //
 // Publishers, subscribers, callers and callees run on every node throughout (clients.go). A ledger
 // checks their traffic for reordering, duplicates, losses and missing replies (ledger.go). Every
