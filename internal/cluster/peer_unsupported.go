@@ -8,13 +8,20 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// stopBesideOldRelease stops a starting node that has found a member of an unsupported release,
-// because it would otherwise serve clients as a second cluster. A serving node only refuses the link.
-func (c *Cluster) stopBesideOldRelease(e *swim.Event) {
+const oldReleaseProblem = "it runs release 0.13 or earlier. Upgrade through 0.14, or stop all nodes before you upgrade"
+
+// reportOldRelease reports a member of an unsupported release. A starting node stops, because it
+// would otherwise serve clients as a second cluster. A serving node only refuses the link.
+func (p *Peer) reportOldRelease(e *swim.Event) {
+	c := p.cluster
 	isTooOld := (e.Proto != 0 && e.Proto < link.ProtocolMin) || runsRelease013(e)
-	if e.Alive && isTooOld && !c.readiness.isServing {
-		c.host.StopWithError(errors.New("cannot link to node " + e.Name +
-			": it runs release 0.13 or earlier. Upgrade through 0.14, or stop all nodes before you upgrade"))
+	if !e.Alive || !isTooOld {
+		return
+	}
+
+	p.link.ReportProblem(oldReleaseProblem)
+	if !c.readiness.isServing {
+		c.host.StopWithError(errors.New("cannot link to node " + e.Name + ": " + oldReleaseProblem))
 	}
 }
 
