@@ -24,7 +24,8 @@ func releasedPositions(t testing.TB) map[string][2][]byte {
 		fields := strings.Fields(line)
 		var bodies [2][]byte
 		for i := range bodies {
-			if bodies[i], err = base64.RawURLEncoding.DecodeString(fields[1+i]); err != nil {
+			bodies[i], err = base64.RawURLEncoding.DecodeString(fields[1+i])
+			if err != nil {
 				t.Fatalf("decode the position %s: %v", fields[0], err)
 			}
 		}
