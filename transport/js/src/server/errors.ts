@@ -5,6 +5,7 @@ import type {Dict} from "../protocol.ts";
 export const timedOut = "wamp.error.timeout";
 export const networkFailure = "wamp.error.network_failure";
 export const unavailable = "wamp.error.unavailable";
+export const cutOff = "kleeblatt.error.cut_off";
 
 export class BridgeError extends Error {
   // The bundler renames classes, and consoles show their names.
