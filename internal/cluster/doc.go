@@ -16,6 +16,7 @@
 //	seeds*.go          silent seeds, and forgetting the disposable nodes that the seeds no longer list
 //	peer*.go           each peer's state, slot, link events, stale entries, traits and health
 //	near*.go           the peers for which responses wait
+//	majority.go        the ping of the peers before an HTTP publication
 //	forward*.go        frames between the workers and the links
 //	lostevents.go      the reports of events that a link has lost
 //	roster.go          the event store's roster
@@ -142,5 +143,13 @@
 // # Minorities
 //
 // A node that has lost more nodes than it reaches tells its workers (minority.go), which tell the
-// clients that can move. No node decides for another, and nothing else depends on that state.
+// clients that can move. No node decides for another.
+//
+// An HTTP backend has no session that could be told, so it asks before each publication
+// (majority.go). The node declines in a minority, or if it cannot hear from half of the cluster
+// within a second. An event that it accepts can still arrive after the backend's later ones:
+//
+//   - The partition begins between the peers' responses and the event's delivery.
+//   - The node needs far peers for its half. They are not awaited until a ping is overdue.
+//   - The partition is one-way, and new bytes of the peers keep arriving, as on a congested link.
 package cluster

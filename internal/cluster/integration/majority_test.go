@@ -121,8 +121,23 @@ func TestMajorityAwaitsAllLinksAfterABriefPartition(t *testing.T) {
 	w.expect("while one link is missing", false, 0)
 
 	w.setHeld(false, "c")
-	w.Advance(time.Second)
+	w.Advance(2 * time.Second)
 	w.expect("after both have returned", true, shortRoundTrip)
+}
+
+func TestMajorityLetsReturnedLinksDeliverTheirEvents(t *testing.T) {
+	t.Parallel()
+	w := newMajorityWorld(t, shortLatency, "a", "b", "c")
+	w.setHeld(true, "b", "c")
+	w.expect("at the start of the partition", false, cluster.MajorityTimeout)
+	w.Advance(3 * time.Second)
+
+	w.setHeld(false, "b", "c")
+	w.Advance(500 * time.Millisecond)
+	w.expect("just after the partition", false, 0)
+
+	w.Advance(3 * time.Second)
+	w.expect("later", true, shortRoundTrip)
 }
 
 func TestMajorityWaitsForFarPeersOnlyWhenTheyAreOverdue(t *testing.T) {
