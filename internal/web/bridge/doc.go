@@ -23,6 +23,9 @@
 // request cancels the call. A page from another site is rejected unless its Origin is allowed, as
 // for WebSocket.
 //
+// A publication with the query parameter majority waits for Config.DeclinesAsCutOff after its body
+// has been read, and before it takes a request slot.
+//
 // An array of publications is pipelined through one session and gets an array of results
 // (batch.go). A valid traceparent header becomes the option x_traceparent (trace.go).
 //
