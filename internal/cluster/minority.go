@@ -10,6 +10,7 @@ import (
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/route/wire"
 	"kleeblatt/internal/worker"
+	"kleeblatt/transport/link"
 )
 
 // A node is in a minority if it has lost more nodes than it reaches, directly or through a relay.
@@ -41,42 +42,77 @@ type minorityState struct {
 	endsAt      int64 // when the minority ends at the latest; 0 unless its partition has ended
 	nextProbeAt int64
 
+	announcedReach int // the number in the workers' notices
+	redial         redialRound
+
 	replacedSessions []byte // the ids of the sessions that this node's clients have recently replaced
 	lastReplacedAt   int64
 }
 
-// updateMinority notifies the workers when minorityState.reach has changed.
+// updateMinority decides whether this node is in a minority, and notifies the workers of changes.
 func (c *Cluster) updateMinority(now int64) {
 	m := &c.minority
 	reach, lost := c.countReachedAndLost()
 	switch {
 	case lost > reach:
 		m.endsAt = 0
+		c.setMinorityReach(reach)
 	case m.reach == 0 || (lost == 0 && c.Gossip().Settled()) || machine.IsDue(m.endsAt, now):
 		m.endsAt = 0
-		reach = 0
+		c.setMinorityReach(0)
 	case m.endsAt == 0:
 		m.endsAt = now + maxRejoinTime
-		return
-	default:
+	}
+
+	announced := 0
+	if m.reach != 0 {
+		announced = c.reachToAnnounce(reach, lost)
+	}
+	if announced == m.announcedReach {
 		return
 	}
 
-	if reach != m.reach {
-		m.reach = reach
-		c.workers.Broadcast(worker.Input{Kind: worker.InMinority, ID: uint64(reach)})
+	m.announcedReach = announced
+	c.workers.Broadcast(worker.Input{Kind: worker.InMinority, ID: uint64(announced)})
+
+	// The clients are about to try the other nodes, and the links must not be slower.
+	for p := range c.lostPeers {
+		p.link.Redial()
+	}
+}
+
+func (c *Cluster) setMinorityReach(reach int) {
+	if reach != c.minority.reach {
+		c.minority.reach = reach
 		c.host.PeersChanged()
 	}
 }
 
-// countReachedAndLost counts a suspect peer as reached until it is silent, so that a doubt moves no
-// client.
+// reachToAnnounce returns the number that a node has to exceed to get this node's clients. Once the
+// partition is ending, that is the size of the cluster, so that no further client moves.
+func (c *Cluster) reachToAnnounce(reached, lost int) int {
+	size := reached + lost
+	for p := range c.Peers {
+		// A peer is not routable until its tables have arrived.
+		if p.state == gossip.Hidden && p.link.State() == link.Up {
+			reached++
+		}
+	}
+
+	if 2*reached >= size {
+		return size
+	}
+	return reached
+}
+
+// countReachedAndLost counts a suspect peer as reached until it is nearly silent, so that a doubt
+// moves no client.
 func (c *Cluster) countReachedAndLost() (reached, lost int) {
 	missing := c.MissingNodes()
 	reached, lost = 1, len(missing)
 	for p := range c.Peers {
 		switch {
-		case p.state == gossip.Suspect && p.silenceState.isSilent():
+		case p.state == gossip.Suspect && p.silenceState.isNearlySilent():
 			lost++
 		case p.isRoutable():
 			reached++

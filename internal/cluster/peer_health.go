@@ -36,6 +36,10 @@ type peerSilence struct {
 
 func (s *peerSilence) isSilent() bool { return s.silentCheckCount >= missedChecksUntilSilent }
 
+// isNearlySilent is true one check before isSilent. A move then takes that time for its round of
+// redials (minority_redial.go).
+func (s *peerSilence) isNearlySilent() bool { return s.silentCheckCount >= missedChecksUntilSilent-1 }
+
 func (s *peerSilence) reset(now int64, suspect bool) {
 	*s = peerSilence{}
 	if suspect {

@@ -35,6 +35,7 @@ type loginState struct {
 	awaitingAuthenticate map[uint32]pendingLogin // the logins that wait for a response to CHALLENGE, by slot
 	channels             connectionDetailsTable
 	keyWaits             map[uint32]*issuerKeyWait // the logins that wait for an issuer's keys, by slot
+	heldSearches         []heldSearch              // the logins that wait for InRedialed
 	// limits the log messages about unusable responses of authenticators
 	badResponseLogLimiter session.LogLimiter
 	exceptionLogLimiter   session.LogLimiter // limits the log messages about their exceptions

@@ -1,9 +1,12 @@
 package worker
 
 import (
+	"slices"
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/session"
+	"kleeblatt/internal/session/crossing"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -29,6 +32,54 @@ func (w *Worker) acceptsSearch(slot uint32, h *codec.Hello) bool {
 	w.core.Sessions.FollowsReach.Set(slot, h.HasReachAbove)
 	w.core.Sessions.LeavesMinority.Set(slot, h.ReachAbove > 0)
 	return true
+}
+
+// heldSearch is a login that waits while this node redials its lost peers.
+type heldSearch struct {
+	slot       uint32
+	suspension *suspendedSession
+	hello      []byte
+}
+
+// holdSearch postpones a HELLO. If the client's node is reachable again, the client gets a new notice
+// from there meanwhile, and stays.
+func (w *Worker) holdSearch(slot uint32, realm *route.Realm, hello []byte) {
+	s := &w.core.Sessions.BySlot[slot]
+	s.Realm = realm
+
+	x := &suspendedSession{
+		conn:             w.core.Sessions.Receivers[slot].Conn,
+		isLogin:          true,
+		reloadGeneration: w.authorization.reloadRecheck.reloadGeneration,
+		chargedTo:        s.PoolOwner(),
+	}
+	w.callouts.addSuspension(slot, x, crossing.ForLogin)
+
+	if len(w.logins.heldSearches) == 0 {
+		w.core.NotifyTables(route.Op{Kind: route.OpRedial})
+	}
+	w.logins.heldSearches = append(w.logins.heldSearches, heldSearch{slot, x, slices.Clone(hello)})
+}
+
+// continueSearches handles InRedialed.
+func (w *Worker) continueSearches() {
+	searches := w.logins.heldSearches
+	w.logins.heldSearches = nil
+
+	input := &w.core.CurrentInput
+	for _, s := range searches {
+		if !w.callouts.endSuspension(s.slot, s.suspension) {
+			continue
+		}
+
+		serializer := w.core.Sessions.Receivers[s.slot].Serializer
+		if err := input.Parser.Parse(serializer, s.hello, &input.Message); err != nil {
+			w.onParseError(s.slot, &input.Message, err)
+			continue
+		}
+		w.onHello(s.slot, &input.Message, nil)
+		w.inboxes.advance(s.slot)
+	}
 }
 
 // afterWelcome prepares a new session for a partition that is in progress.

@@ -2,7 +2,8 @@ package link
 
 import "slices"
 
-// dialState schedules direct dials. At most one is outstanding.
+// dialState schedules direct dials. At most one is outstanding, besides those that InRedial has
+// given up.
 type dialState struct {
 	inProgress          bool  // set while an FxDial awaits its InUp or InDown
 	deadline            int64 // when the outstanding dial times out
@@ -71,6 +72,24 @@ func (m *Machine) planRedial(now int64) {
 		d.notBefore = max(d.notBefore, now+int64(firstDialWait)+m.stallTolerance())
 	}
 	d.suspectedAt = now
+}
+
+// onRedial handles InRedial. An outstanding dial may have lost its first packet, which TCP repeats
+// only after a second.
+func (m *Machine) onRedial(now int64) {
+	if m.state == Up || m.dial.handshakeRefused {
+		return
+	}
+
+	m.dial.inProgress = false
+	m.dial.retryAt(now)
+	m.dial.dialOnDemandUntil = now + int64(dialOnDemandPeriod)
+}
+
+// IsConnecting reports whether a connection to the peer is in its handshake or on trial.
+func (m *Machine) IsConnecting() bool {
+	current := m.conns.current
+	return len(m.conns.pendingConns) > 0 || (current != nil && current.phase != phaseEstablished) || m.OnTrial()
 }
 
 // isUpDirectly reports whether the link is up on a connection without a relay, so that it needs no

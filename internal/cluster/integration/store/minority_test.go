@@ -33,6 +33,15 @@ func (w *resumeWorld) mover(node string, reachAbove uint64) *mover {
 
 func (m *mover) isWelcome() bool { return m.messages[0][0] == uint64(wamp.Welcome) }
 
+// search waits for a node's response to a search, and reports whether that is WELCOME.
+func (w *resumeWorld) search(node string, reachAbove uint64) bool {
+	m := w.mover(node, reachAbove)
+	for waited := time.Duration(0); len(m.messages) == 0 && waited < time.Second; waited += time.Millisecond {
+		w.Advance(time.Millisecond)
+	}
+	return m.isWelcome()
+}
+
 // unconfirmed returns the pairs of kleeblatt.session.unconfirmed.
 func (p *oncePublisher) unconfirmed() []any {
 	args := []any{onceSequenceName, p.receipt}
@@ -62,15 +71,59 @@ func TestNodeInAMinorityTellsItsClients(t *testing.T) {
 	if newcomer := w.mover("a", 0); !newcomer.isWelcome() || len(newcomer.messages) != 2 {
 		t.Errorf("a new client got %v, want WELCOME and the notice", newcomer.messages)
 	}
-	if w.mover("a", 1).isWelcome() || !w.mover("b", 1).isWelcome() || w.mover("b", 2).isWelcome() {
+	if w.search("a", 1) || !w.search("b", 1) || w.search("b", 2) {
 		t.Error("a search must succeed exactly if the node reaches more nodes")
 	}
 
 	w.Isolated["a"] = false
 	w.Advance(10 * time.Second)
 
-	if !slices.Equal(cutOff.reaches, []uint64{1, 0}) {
+	if cutOff.reaches[len(cutOff.reaches)-1] != 0 {
 		t.Errorf("notices after the partition: %v, want it withdrawn", cutOff.reaches)
+	}
+}
+
+// The client shares its node's outage, so its search succeeds as soon as the line returns.
+func TestNoticeChangesBeforeASearchSucceedsAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range [][]string{{"a", "b", "c"}, {"a", "b", "c", "d", "e"}} {
+		for _, outage := range []time.Duration{4 * time.Second, 9300 * time.Millisecond, time.Minute} {
+			t.Run(fmt.Sprint(len(nodes), "/", outage), func(t *testing.T) {
+				w := newResumeWorld(t, 1, nodes...)
+				atSite := w.mover("a", 0)
+				w.Isolated["a"] = true
+				w.Advance(outage)
+
+				w.Isolated["a"] = false
+				w.search("b", 1)
+
+				if reach := atSite.reaches[len(atSite.reaches)-1]; reach != 0 && w.search("b", reach) {
+					t.Errorf("after the notices %v, the client would move to a node that is no better", atSite.reaches)
+				}
+			})
+		}
+	}
+}
+
+func TestSearchSucceedsSoonAfterAPartitionBegins(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	cutOff := w.mover("a", 0)
+	publisher := &oncePublisher{w: w}
+	publisher.connect("a")
+	w.subscriber("b", "t")
+	w.subscriber("c", "t")
+	publisher.publish("t", 1)
+
+	w.Isolated["a"] = true
+	began := w.Now
+	for len(cutOff.reaches) == 0 && w.Now-began < int64(time.Minute) {
+		w.Advance(10 * time.Millisecond)
+	}
+	isAccepted := w.search("b", 1)
+
+	if took := time.Duration(w.Now - began); !isAccepted || took > 1650*time.Millisecond {
+		t.Errorf("the search ended after %v (accepted: %v), want it accepted after about 1.5 s", took, isAccepted)
 	}
 }
 
@@ -263,6 +316,7 @@ func TestTestamentOfAClientThatHasMovedIsNotPublished(t *testing.T) {
 	w.SetPartitioned(w.node("a"), true)
 	w.Advance(4 * time.Second)
 	next := w.mover("b", 1)
+	w.Advance(time.Second)
 	next.await(next.ask(wamp.Call, codec.Dict{}, wamp.ProcedureReplace, []any{moves.token}))
 	w.Advance(2 * time.Minute)
 
@@ -299,8 +353,9 @@ func TestSearchDoesNotWaitForAnIdleLink(t *testing.T) {
 		caller.ask(wamp.Call, codec.Dict{}, "quote")
 
 		w.Isolated["a"] = true
-		w.Advance(2600 * time.Millisecond)
+		w.Advance(2500 * time.Millisecond)
 		moved := w.mover("c", 1)
+		w.Advance(100 * time.Millisecond)
 		request := moved.ask(wamp.Call, codec.Dict{}, wamp.ProcedureFlushTestaments)
 		w.Advance(10 * time.Millisecond)
 
