@@ -509,8 +509,9 @@ func (d *Dealer) onErrorFrame(f *wire.Frame, node route.NodeSlot) {
 	}
 
 	// A callee can pass on the error of a call of its own. The caller would take that for the
-	// router's, and run the call again on its other session.
-	if c.HasFallback && string(f.URI) == wamp.ErrNoSuchProcedure {
+	// router's, and run the call again on its other session, or after its search.
+	mayBeRetried := c.HasFallback || bytes.Contains(f.Pass.Raw, []byte(wamp.CauseCutOff))
+	if mayBeRetried && string(f.URI) == wamp.ErrNoSuchProcedure {
 		f.URI = wamp.UnsafeBytes(wamp.ErrRuntime)
 	}
 

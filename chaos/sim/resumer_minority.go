@@ -50,7 +50,7 @@ func (c *resumingConnection) onMinorityNotice(m *codec.Message) {
 	if c.search == nil && !c.isFormer() {
 		r.publisher.OnSearchStarted(time.Duration(c.now()))
 	}
-	if (c.search == nil || c.reach < c.search.reach) && !c.isFormer() {
+	if (c.search == nil || c.reach != c.search.reach) && !c.isFormer() {
 		c.search = &minoritySearch{from: c, reach: c.reach, schedule: resume.Search{HasOneURL: r.usesBalancer}}
 		r.searchDialTimes = nil
 		delay := time.Duration(c.randomClients.random.Int64N(int64(notice.Spread) + 1))

@@ -84,7 +84,7 @@ func (o *BareSessionOpener) Open(ctx context.Context, i int, opt BareOptions) (*
 		*b.reader = bufio.NewReaderSize(b.conn.conn, opt.ReadBufferBytes)
 	}
 
-	if err := b.session.joinOrClose(ctx); err != nil {
+	if err := b.session.joinOrClose(ctx, nil); err != nil {
 		return nil, err
 	}
 	return b, nil

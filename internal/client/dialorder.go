@@ -17,6 +17,7 @@ type dialOrder struct {
 	// the only one, and reachAbove is the reach of its node.
 	leaving    *session
 	reachAbove uint64
+	token      *searchToken // nil if each attempt gets its credentials before it dials
 }
 
 // orderAfter returns the order that continues with the endpoint after that of s.
@@ -76,7 +77,7 @@ func (c *Client) raceSessions(
 		onlyProxyLeft := make(chan struct{}, 1)
 		running++
 		go func() {
-			s, err := c.openSession(ctx, i, order.reachAbove, func() { close(dialing) }, onlyProxyLeft)
+			s, err := c.openSession(ctx, i, order, func() { close(dialing) }, onlyProxyLeft)
 			outcomes <- joinOutcome{i, s, err}
 		}()
 

@@ -12,7 +12,7 @@ import (
 type sentCall struct {
 	session   *session
 	requestID uint64        // 0 if the call has succeeded without being sent; see sendTestamentRequest
-	fallback  *fallbackCall // nil unless the call can continue in a former session
+	fallback  *fallbackCall // nil unless the call can continue in another session
 }
 
 // cancel sends CANCEL. The router counts a call that has timed out as failed.
@@ -41,6 +41,11 @@ func (c sentCall) stopFallback() sentCall {
 
 	f.mu.Lock()
 	f.untried = nil
+	f.isCanceled = true
+	if f.heldErr != nil {
+		f.latest = &sentCall{session: f.session} // no node has the call
+		f.failIfHeld(unsentCallError(wamp.ErrCanceled, "was canceled"))
+	}
 	latest := f.latest
 	f.mu.Unlock()
 	if latest == nil {
@@ -54,24 +59,33 @@ func (c sentCall) stopFallback() sentCall {
 }
 
 // fallbackCall is a call that continues in the client's former sessions while it finds no callee,
-// because the callee may be unable to leave its minority.
+// because the callee may be unable to leave its minority. It may also wait for the first round of a
+// search (search_calls.go).
 type fallbackCall struct {
 	client     *Client
 	message    codec.Message
 	onResponse responseHandler
 	startedAt  time.Duration
 
-	mu      sync.Mutex
-	untried []*session // newest first
-	latest  *sentCall  // the latest attempt in a former session, or nil; its writer guards requestID
+	mu         sync.Mutex // it is locked after Client.mu, and before session.mu
+	session    *session   // the current session, when the call was sent or last retried
+	untried    []*session // newest first
+	latest     *sentCall  // the latest attempt, or nil for the first; its writer guards requestID
+	isCanceled bool
+	heldErr    error       // the error for which the call is held, or nil
+	heldTimer  *time.Timer // enforces the timeout meanwhile
 }
 
-// withFallback returns the request with which s sends a call. While the client has former sessions,
-// it continues in those, and the second result belongs into the sentCall.
+// withFallback returns the request with which s sends a call. If the call can continue in another
+// session, the second result belongs into the sentCall.
 func (s *session) withFallback(procedure string, call request) (request, *fallbackCall) {
 	c := s.client
 	formers := c.formerSessions()
-	if len(formers) == 0 || s.isFormer.Load() || s.userEpoch != formers[0].userEpoch {
+	if len(formers) > 0 && (s.isFormer.Load() || s.userEpoch != formers[0].userEpoch) {
+		formers = nil
+	}
+	mayBeHeld := s.minority.mayHoldCalls.Load()
+	if len(formers) == 0 && !mayBeHeld {
 		return call, nil
 	}
 	if wamp.IsReservedURI(wamp.UnsafeBytes(procedure)) && !wamp.IsPrivateProcedure(procedure) {
@@ -79,13 +93,17 @@ func (s *session) withFallback(procedure string, call request) (request, *fallba
 	}
 
 	// Parsing the message serves prepared and relayed calls alike.
-	f := &fallbackCall{client: c, onResponse: call.onResponse, startedAt: c.now(), untried: formers}
+	f := &fallbackCall{client: c, onResponse: call.onResponse, startedAt: c.now(), session: s, untried: formers}
 	if new(codec.Parser).Parse(s.serializer, call.buildMessage(nil, 1), &f.message) != nil {
 		return call, nil
 	}
 
+	if mayBeHeld {
+		s.minority.hasCallsToHold.Store(true)
+	}
+
 	first := request{f.handleResponse, call.buildMessage}
-	if s.routerSupportsRepeats { // other routers would pass the option on to the callee
+	if len(formers) > 0 && s.routerSupportsRepeats { // other routers would pass the option on to the callee
 		first.buildMessage = f.appendTo
 	}
 	return first, f
@@ -120,11 +138,11 @@ func (f *fallbackCall) handleResponse(m *codec.Message, err error) (final bool) 
 	continues := f.tryNextSession()
 	f.mu.Unlock()
 
-	return continues || f.onResponse(m, err)
+	return continues || (isCutOffError(err) && f.hold(err)) || f.onResponse(m, err)
 }
 
-// tryNextSession sends the call in the next former session that is not retired, and reports whether
-// there is one. The caller holds f.mu.
+// tryNextSession sends the call in the next session that is not retired, and reports whether there
+// is one. The caller holds f.mu.
 func (f *fallbackCall) tryNextSession() bool {
 	for len(f.untried) > 0 {
 		attempt := &sentCall{session: f.untried[0]}

@@ -15,8 +15,8 @@ import (
 // the calls for which the current session finds no callee (fallback.go). Its subscriptions make the
 // minority's nodes buffer their events for the client, which gets them after the partition.
 
-// formerResponseTimeout is how long Unregister waits for former sessions, whose nodes the client may
-// no longer reach.
+// formerResponseTimeout is how long the client waits for former sessions, whose nodes it may no longer
+// reach.
 const formerResponseTimeout = time.Second
 
 // replacementPeriod is how long after a move each new session calls wamp.ProcedureReplace, because
@@ -305,12 +305,12 @@ func (r *Room) updateInFormerSessions(call requestBuilder) {
 	}
 }
 
-// enqueueUnlessRetired is like enqueueRequest for a former session, and reports whether that has
-// taken the request.
+// enqueueUnlessRetired is like enqueueRequest, and reports whether the session has taken the request.
 func (s *session) enqueueUnlessRetired(r request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pendingRequests == nil || !slices.Contains(s.client.formerSessions(), s) {
+	isRetired := s.isFormer.Load() && !slices.Contains(s.client.formerSessions(), s)
+	if s.pendingRequests == nil || isRetired {
 		return false
 	}
 

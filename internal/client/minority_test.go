@@ -67,6 +67,53 @@ func TestCallOfAShortProgramWaitsForABetterNode(t *testing.T) {
 	}
 }
 
+// The call can leave before the client has read the notice that follows WELCOME.
+func TestFirstRelayedCallIsRetriedOnABetterNode(t *testing.T) {
+	first, second := newFake(t), newFake(t)
+	tale(t, func() {
+		old := first.expectHello(0)
+		old.sendf(`[2,1,{"roles":{"broker":{"features":{"x_repeat":true}},"dealer":{}}}]`)
+		old.expect(`[32,1,`)
+		old.expect(`[48,2,{},"app.quote",[7]]`)
+		old.announceMinority()
+		old.sendf(`[33,1,5]`)
+		old.sendf(`[8,48,2,{"x_cause":"cut_off"},"wamp.error.no_such_procedure"]`)
+		go old.bye() // it has to respond to the ping meanwhile
+
+		next := second.expectHello(2).welcomeMover(2)
+		next.expect(`[48,2,{"x_fallback":true},"app.quote",[7]]`)
+		next.sendf(`[50,2,{}]`)
+		next.bye()
+	})
+
+	ctx := patient(t)
+	login := &RelayLogin{OnWelcome: func(*codec.Message) {}}
+	relay, err := DialRelay(ctx, Config{URLs: []string{first.url, second.url}}, login)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer relay.Close()
+
+	var m codec.Message
+	if err := new(codec.Parser).Parse(wamp.JSON, []byte(`[48,9,{},"app.quote",[7]]`), &m); err != nil {
+		t.Fatal(err)
+	}
+	outcomes := make(chan error, 2)
+	if _, err := relay.Call(ctx, &m, func(_ *codec.Message, err error) { outcomes <- err }); err != nil {
+		t.Fatal(err)
+	}
+	relay.Flush()
+
+	select {
+	case err := <-outcomes:
+		if err != nil {
+			t.Errorf("the call ended with %v, want the result from the better node", err)
+		}
+	case <-ctx.Done():
+		t.Fatal("the call got no response")
+	}
+}
+
 func TestRelayedCallContinuesInTheFormerSession(t *testing.T) {
 	first, second := newFake(t), newFake(t)
 	moved := make(chan struct{})

@@ -54,7 +54,8 @@ func (r *Relay) Call(
 func (r *Relay) awaitSessionForCall(ctx context.Context, procedure string) (*session, error) {
 	c := r.client
 	s := c.currentSession()
-	mayWait := s == nil || c.publications.latestUnawaited.Load() != nil || s.restoreState.hasLost(procedure)
+	mayWait := s == nil || c.publications.latestUnawaited.Load() != nil || s.restoreState.hasLost(procedure) ||
+		s.followsHeldCalls()
 	if !mayWait {
 		return s, nil
 	}
@@ -65,6 +66,9 @@ func (r *Relay) awaitSessionForCall(ctx context.Context, procedure string) (*ses
 	}
 	s, err := c.awaitSession(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.awaitHeldCalls(ctx); err != nil {
 		return nil, err
 	}
 	return s, s.awaitOwnProcedure(ctx, procedure)

@@ -129,6 +129,10 @@ func (c *Caller) callWithRetries(ctx context.Context, epoch client.UserEpoch, s 
 		if !s.skipsTurn {
 			conn.EndTurn()
 		}
+		if s.opensRun && conn.AwaitSearch(ctx, err) {
+			failures-- // the callee is elsewhere, and not lost
+			continue
+		}
 		isAbsent := client.HasURI(err, wamp.ErrNoSuchProcedure)
 		isUndecided := client.IsAuthorizerException(err) && s.wasGranted
 		switch {

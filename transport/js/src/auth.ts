@@ -41,7 +41,7 @@ async function pbkdf2(password: string, salt: Bytes, iterations: number, length:
   return new Uint8Array(bits);
 }
 
-function ticket(secret: string): Authenticator {
+export function ticket(secret: string): Authenticator {
   return {
     async respond() {
       if (typeof secret !== "string") failLogin("the ticket must be a string");

@@ -47,14 +47,20 @@ export function call(
 
   const bytes = payloadBytes(payload);
   const {login} = requests;
-  let wasSent = false;
-  const detail = () => `: the message ${wasSent ? "may have been" : "was not"} sent`;
+  const detail = () => `: the message ${sentOn ? "may have been" : "was not"} sent`;
 
-  // A signal aborts its calls one by one, and the later ones must not take the places of the earlier ones.
-  const isReady = (connection: Connection) => connection.hasFreeCall && !signal?.aborted && (hooks.isReady?.() ?? true);
+  /** The connection of the latest attempt, and whether the call waits for its search. */
+  let sentOn: Connection | undefined;
+  let awaitsSearch = false;
+
+  function isReady(connection: Connection): boolean {
+    if (awaitsSearch ? sentOn!.isInFirstRound : connection.awaitsEarlierCalls) return false;
+    // A signal aborts its calls one by one, and the later ones must not take the places of the earlier ones.
+    return connection.hasFreeCall && !signal?.aborted && (hooks.isReady?.() ?? true);
+  }
 
   function send(connection: Connection, attempt: number, deadline?: Signal): Promise<any> {
-    wasSent = true;
+    sentOn = connection;
     let first = true;
     return connection.callProcedure(message, {
       signal: deadline,
@@ -82,6 +88,11 @@ export function call(
         };
         return await requests.run(run, {isReady, signal: deadline, bytes, login});
       } catch (e) {
+        awaitsSearch = !!sentOn?.mayRetryAfterSearch(e);
+        if (awaitsSearch) {
+          attempt--; // no callee has seen it
+          continue;
+        }
         if (!idempotent || deadline?.aborted) throw e;
 
         // A drain ends by itself, however long it takes, so its refusals do not use up the retries.

@@ -5,6 +5,8 @@ import type {Host} from "./host.ts";
 const maxFormerConnections = 4;
 /** How long a former connection serves after the end of the partition, so that all nodes learn the new routes. */
 const retireDelay = 2000;
+/** How long new calls wait for the errors of a former connection, whose node may no longer respond. */
+const formerPatience = 1000;
 
 /**
  * Leaves a node that has lost more nodes than it reaches, if a node that reaches more accepts the client.
@@ -44,8 +46,9 @@ export class MinorityWatcher {
       await connection.timers.sleep(retireDelay);
       if (connection.minorityNotice === notice) connection.retire();
     } else if (connection.current) {
-      // With a lower reach, the nodes that have refused the client may accept it.
-      if (reach < this.#searchReach) this.stopSearch();
+      // With a lower reach, the nodes that have refused the client may accept it. With a higher one,
+      // an attempt in flight may lead to a node that is no better.
+      if (reach !== this.#searchReach) this.stopSearch();
       if (reach && !this.#search && !connection.isDraining && !this.#host.closing.aborted) this.#leave(connection);
     }
   }
@@ -54,15 +57,31 @@ export class MinorityWatcher {
     this.#search = new AbortController();
     this.#searchReach = old.minorityNotice[0];
     const {signal} = this.#search;
-    const connection = await this.#dialer.searchBetterNode(old, signal);
+    const {formers, requests} = this.#host;
+
+    const endFirstRound = () => {
+      old.isInFirstRound = false;
+      requests.flush();
+    };
+    old.isInFirstRound = true;
+    signal.addEventListener("abort", endFirstRound);
+
+    const connection = await this.#dialer.searchBetterNode(old, signal, endFirstRound);
     if (!connection || signal.aborted) return connection?.leave(0);
 
-    const {formers} = this.#host;
     formers.unshift(old);
     old.closed.promise.then(() => formers.splice(formers.indexOf(old), 1));
     formers.filter(({isRetiring}) => !isRetiring)[maxFormerConnections]?.retire();
 
     old.becomeFormer();
+    connection.awaitsEarlierCalls = old.callsInFlight > 0;
     this.#onfound(old, connection);
+    if (!connection.awaitsEarlierCalls) return;
+
+    // The second sleep lets the errors that have arrived together with the pong cause their retries.
+    await Promise.race([old.ping(), connection.timers.sleep(formerPatience)]);
+    await connection.timers.sleep(1);
+    connection.awaitsEarlierCalls = false;
+    requests.flush();
   }
 }

@@ -9,6 +9,8 @@ export interface Race {
   onDialing(): void;
   /** In a search, the number of nodes that the winner's node has to exceed. */
   reachAbove?: number;
+  /** In a search, it provides the ticket once the node of this connection has sent CHALLENGE. */
+  takeToken?(connection: Connection): Promise<string>;
 }
 
 /**

@@ -56,12 +56,18 @@ class Steps:
         on_progress: ItemHandler | None = None,
         size: int = 0,
         skips_turn: bool = False,
+        searching: Connection | None = None,
     ) -> Message:
-        """Makes one attempt, and returns the RESULT. `size` is that of an open's arguments."""
+        """Makes one attempt, and returns the RESULT. `size` is that of an open's arguments.
+
+        `searching` is set for a retry that waits for the first round of that connection's search.
+        """
         self._began = self._loop.time()
         self._client.requests.check_user(self._user)
 
         def is_ready(connection: Connection) -> bool:
+            if searching is not None and searching.is_in_first_round:
+                return False
             return self._client.may_call(connection) and not self._client.procedures.is_restoring(uri)
 
         connection, _ = await self._client.requests.run(require_runs, is_ready, size)
@@ -78,12 +84,19 @@ class Steps:
 
             request.on_progress = on_item
             try:
-                response: Message = await call.run()
+                response: Message | None = await call.run()
+            except WampError as error:
+                if not request.may_retry_after_search(error):
+                    raise
+                response = None
             finally:
                 # This ends a reference cycle, which would keep the request in memory.
                 request.on_progress = None
                 if call.has_timed_out:
                     self._timeout *= 2
+
+        if response is None:
+            return await self.send(encode, uri, on_progress, size, skips_turn, connection)
         self._succeed()
         return response
 
