@@ -51,6 +51,10 @@ type strictnessCounters struct {
 	// stayed.
 	ClosedAfterLoss, SparedAfterLoss uint64
 
+	// These count the checks of the feature backends, the events that were published through another
+	// node than the backend's own, and the deliveries that followed newer ones.
+	MajorityChecks, BackendEventsElsewhere, BackendEventsLate uint64
+
 	// These count the scenes of the feature minority, their users that have moved, and their
 	// deliveries and calls that had to succeed.
 	MinorityScenes, MinorityMoves, MinorityDeliveries, MinorityCallsRequired uint64
@@ -85,6 +89,11 @@ func (c *strictnessCounters) summary(out io.Writer) {
 	if c.SparedAfterLoss > 0 {
 		fmt.Fprintf(out, "other WAMP libraries: %d subscribers closed after a loss, %d spared\n",
 			c.ClosedAfterLoss, c.SparedAfterLoss)
+	}
+
+	if c.MajorityChecks > 0 {
+		fmt.Fprintf(out, "HTTP backends: %d checks, %d events through another node, %d late deliveries allowed\n",
+			c.MajorityChecks, c.BackendEventsElsewhere, c.BackendEventsLate)
 	}
 
 	if c.MinorityScenes > 0 {
