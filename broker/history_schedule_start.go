@@ -37,6 +37,7 @@ func (rs *readScheduler) setPaused(slot uint32, paused bool) {
 func (b *Broker) ScheduleRead(slot uint32, callID uint64, q *route.Query, requestBytes int, callerTimeout int64) {
 	r := &scheduledRead{callID: callID, query: q, requestBytes: requestBytes, callerTimeout: callerTimeout}
 	realm := b.core.Sessions.BySlot[slot].Realm
+	b.recordPastRead(slot, q.ID)
 
 	if plain := realm.History(q.ID); plain != nil && q.Kind == route.QueryHistoryEvents {
 		r.largestResultBytes = int64(plain.WithDefaults().Bytes)

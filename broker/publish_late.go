@@ -68,10 +68,14 @@ func hasLaterRetainedEvent(b *Broker, slot uint32, id uint64, f *wire.Frame) boo
 	return e != nil && b.wasReplayed(slot, id, e.ID) && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once)
 }
 
-// isRepeatFromEarlierSession reports whether the current publication repeats one from before the
-// session of an ordinary subscriber. Its client may have had the original on the publisher's former
-// node.
-func (b *Broker) isRepeatFromEarlierSession(slot uint32, f *wire.Frame) bool {
+// isRepeatFromBeforeSubscriber reports whether the current publication repeats one from before an
+// ordinary subscription. If that has asked for the past, the start of its session counts, because
+// the client may have had the original on the publisher's former node.
+func (b *Broker) isRepeatFromBeforeSubscriber(slot uint32, id uint64, f *wire.Frame) bool {
+	if b.eventRecovery.store.PrecedesOrdinaryStart(b.core.Now, subscriberOf(slot, id), b.fanout.arrival) {
+		return true
+	}
+
 	// A result of kleeblatt.session.last may have lacked the event. Otherwise a floor hides it.
 	mayFollowPast := f.Flags&wire.FlagRecordedInHistory != 0 && b.core.Sessions.OfOwnClient.Has(slot)
 	if mayFollowPast {
@@ -85,6 +89,15 @@ func (b *Broker) isRepeatFromEarlierSession(slot uint32, f *wire.Frame) bool {
 		openedAt += time.Second
 	}
 	return b.fanout.arrival.RepeatsEventBefore(b.core.Now, int64(openedAt))
+}
+
+// recordPastRead lets a subscription get the repeats of earlier events, because the history or the
+// retained values that it reads may lack them.
+func (b *Broker) recordPastRead(slot uint32, id uint64) {
+	b.eventRecovery.store.RecordOrdinaryPastRead(b.core.Now, subscriberOf(slot, id))
+	if r := b.storeReaderOf(slot); r != nil {
+		r.RecordPastRead(b.core.Now, id)
+	}
 }
 
 // versionOf returns the version of a publication with retain. A retry whose publisher has already

@@ -103,10 +103,14 @@ func (k *keptStarts) startEarly(s *keptStart) {
 		return
 	}
 
-	if b.subscribers.Has(id, Slot(s.Slot)) {
+	wasOrdinary := b.subscribers.Has(id, Slot(s.Slot)) && !r.HasSubscription(id)
+	if wasOrdinary {
 		k.inheritFloors(r, id)
 	}
 	r.AddEarlySubscription(b.core.Now, id, t.eventStoreKey())
+	if wasOrdinary {
+		r.InheritStart(id)
+	}
 
 	first := s.WaitingRequest
 	first.IsEarlyResponse = true

@@ -125,11 +125,13 @@ func (b *Broker) removeSubscriber(slot uint32, id uint64) (last, removed bool) {
 
 // onSubscriberAdded records what a new subscription needs if it becomes kept later. x is nil unless
 // the session is resumable.
-func (r *recoveryState) onSubscriberAdded(x *resumableSession, slot uint32, id uint64, isKept bool) {
+func (r *recoveryState) onSubscriberAdded(now int64, x *resumableSession, slot uint32, id uint64, isKept bool) {
 	if x != nil && isKept {
 		return
 	}
+
 	r.store.Floors().AddSubscriber(subscriberOf(slot, id))
+	r.store.RecordOrdinaryStart(now, subscriberOf(slot, id))
 	if x != nil && x.storeReader == nil && x.usesKeepOption {
 		x.markAsOrdinary(id)
 	}

@@ -235,10 +235,9 @@ func (k *keptStarts) start(r *eventstore.SessionReader, starts []keptStart) {
 		t := b.subscriptionsByID.get(s.subscriptionID)
 		b.host.RefuseRevokedSubscribe(&s.WaitingRequest, t.match, t.topic, s.barrierMillis)
 		if r != nil && b.core.IsSessionOpen(&s.WaitingRequest) {
-			if b.subscribers.Has(s.subscriptionID, Slot(s.Slot)) && !r.IsEarly(s.subscriptionID) {
-				k.inheritFloors(r, s.subscriptionID)
-			}
-			r.AddSubscription(b.core.Now, s.subscriptionID, t.eventStoreKey(), s.confirmationTicket)
+			id := s.subscriptionID
+			wasOrdinary := b.subscribers.Has(id, Slot(s.Slot)) && !r.HasSubscription(id)
+			k.addToReader(r, s, id, t.eventStoreKey(), wasOrdinary)
 		}
 	}
 
@@ -272,6 +271,22 @@ func (k *keptStarts) start(r *eventstore.SessionReader, starts []keptStart) {
 	}
 }
 
+// addToReader starts a kept subscription, which the next position announces.
+func (k *keptStarts) addToReader(r *eventstore.SessionReader, s *keptStart, id, key uint64, wasOrdinary bool) {
+	b := k.broker
+	if wasOrdinary {
+		k.inheritFloors(r, id)
+	}
+
+	r.AddSubscription(b.core.Now, id, key, s.confirmationTicket)
+	if wasOrdinary {
+		r.InheritStart(id)
+	}
+	if s.WantsRetained || s.WantsCorrections || b.retainedValues.followersBySlot[s.Slot][id] != nil {
+		r.RecordPastRead(b.core.Now, id)
+	}
+}
+
 // inheritFloors lets a reader recognize the retries of the events that a subscription got before it
 // became kept.
 func (k *keptStarts) inheritFloors(r *eventstore.SessionReader, id uint64) {
@@ -291,10 +306,7 @@ func (k *keptStarts) startAddedByResume(s *keptStart) {
 	x := b.resumableSessionOf(s.Slot)
 	for _, h := range s.addedByResume {
 		if b.isKept(s.Slot, h.ID) {
-			if x.wasOrdinary[h.ID] {
-				k.inheritFloors(r, h.ID)
-			}
-			r.AddSubscription(b.core.Now, h.ID, h.Key, s.confirmationTicket)
+			k.addToReader(r, s, h.ID, h.Key, x.wasOrdinary[h.ID])
 		}
 	}
 

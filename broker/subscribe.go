@@ -182,7 +182,7 @@ func (b *Broker) addSubscriber(q *session.WaitingRequest, id uint64) {
 		b.core.ResourceUsage.TableMemory.Add(slot, b.subscriptionsByID.get(id).tableBytes())
 		b.UpdateSubscriberMemoryCharge(slot)
 		b.reportSubscriberChange(route.OpSubscribed, slot, id)
-		b.eventRecovery.onSubscriberAdded(b.resumableSessionOf(slot), slot, id, q.WantsKeep)
+		b.eventRecovery.onSubscriberAdded(b.core.Now, b.resumableSessionOf(slot), slot, id, q.WantsKeep)
 	}
 
 	b.newestSubscriptions.setInterval(slot, id, q.NewestIntervalMillis)
@@ -190,6 +190,7 @@ func (b *Broker) addSubscriber(q *session.WaitingRequest, id uint64) {
 		b.eventRecovery.keptSubscriptions.markSubscriptionKept(slot, id)
 	}
 	if q.WantsRetained || q.WantsCorrections {
+		b.recordPastRead(slot, id)
 		b.retainedValues.follow(q, id, added)
 	}
 	if q.WantsRetained && isSent {

@@ -33,6 +33,9 @@ func (s *Store) PrepareLiveAdmission(f *wire.Frame, id uint64) bool {
 		e.excludedBit = sessionBit(f.From.Session)
 	}
 	if f.Flags&wire.FlagOnceSequence != 0 {
+		if s.mayBeRepeated(&f.Once) {
+			return false
+		}
 		e.step = sequenceStep{sequence: f.Once.Sequence, n: f.Once.N, predecessor: acknowledgedElsewhere(&f.Once)}
 	}
 	return true

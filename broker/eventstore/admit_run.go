@@ -80,7 +80,7 @@ func (s *Store) TryContinueRun(now int64, nodeSlot uint8, f *wire.Frame) bool {
 
 	hasSequence := r.highestSeq != 0
 	if o := &f.Once; hasSequence &&
-		(o.Sequence != r.sequence || o.N <= r.highestSeq || acknowledgedElsewhere(o) > r.highestSeq) {
+		(o.Sequence != r.sequence || o.N <= r.highestSeq || acknowledgedElsewhere(o) > r.highestSeq || o.IsRepeat()) {
 		return false
 	}
 

@@ -121,7 +121,13 @@
 // other side wait for rejoinTime after the first link has returned, and for up to
 // unreachableSourceTimeout if that link fails again.
 //
+// A repeat does not depend on that memory of sequences: a reader that may have forgotten some
+// discards a copy if its cursors have passed the other one (repeats_copies.go). Nor does a repeat
+// reach a subscription that has started after its original, unless the subscriber has asked for the
+// past (repeats_start.go, position_starts.go).
+//
 // Checks: "no acknowledged event is discarded", "clients leave a minority",
+// "no repeat precedes its subscription", TestRepeatsOfManyPublishersReachNoCollectorTwice,
 // "no duplicates", "no reorderings", "live events join the past", TestPublisherMovesTwice,
 // TestSharedSequencesAgainstAListPerViewer, TestBatchesDoNotChangeKeptDelivery.
 //
@@ -211,9 +217,14 @@
 //     the same session of the publisher has reached its node. The retry then counts as a duplicate.
 //     The same applies if a partition has kept the subscription from the node of the first
 //     attempt, or if a link's window has overflowed and lost that attempt.
-//   - Such a subscription does not get the repeat of an event from before its session, because its
-//     client may have had the original. It can get one from the second in which the session began, and
-//     kleeblatt's own clients get those of a history with per_topic, which their past may lack.
+//   - If such a subscription has asked for the past, it gets the repeats of events from the second in
+//     which its session began. kleeblatt's own clients get all those of a history with per_topic.
+//   - A repeat appears younger by its time in transit, and a subscription about a second older after
+//     each change of node. A position has only the earliest start and the latest few, which count
+//     only on a node that has met its issuer.
+//   - A reader that has forgotten a sequence can get both copies of a repeated event if it has
+//     resumed between them, and the publisher's last event on its former node is beyond the position.
+//     The same applies if it has had the repeat on another worker.
 //
 // # Acknowledgements without a copy
 //

@@ -29,7 +29,8 @@ type OnceSequence struct {
 	highestDroppedDependencySeq uint64
 	dependenciesSetAt           int64 // when dependencies was set
 	historyClock                int64
-	highestOwnNumber            uint64 // see RecordOwnNumber
+	highestOwnNumber            uint64           // see RecordOwnNumber
+	originals                   *originalSources // nil unless the publisher repeats in this session
 }
 
 // HistoryClock returns the clock of the per-topic histories from the sequence's receipts, or 0 if

@@ -65,6 +65,8 @@ type recentSequence struct {
 	highestRepeat uint64     // the highest one that has arrived as a repeat
 	orphanedBy    LossSerial // 0 unless the sequence is orphaned
 	nodeSlot      uint8      // the node from which highestSeq arrived first
+	// hasAdvancedFeed is false if the worker had no readers at that time, so that its feeds lagged.
+	hasAdvancedFeed bool
 	// overtaken lists, in ascending order, the numbers below highestSeq that may still arrive from
 	// the publisher's earlier sessions.
 	overtaken []overtakenRange
@@ -212,6 +214,9 @@ func (s *Store) RecordArrival(now int64, o *wire.OnceSequencePosition, nodeSlot 
 	switch {
 	case a.IsRepeat:
 		s.stats.Repeats++
+		if o.IsRepeat() {
+			s.recordReceivedOriginals(now, o, &x)
+		}
 		x.highestRepeat = max(x.highestRepeat, o.N)
 	case a.IsLate():
 		x.recordLate(rangeIndex, o)
@@ -223,6 +228,7 @@ func (s *Store) RecordArrival(now int64, o *wire.OnceSequencePosition, nodeSlot 
 		x.highestSeq = o.N
 		x.orphanedBy = 0
 		x.nodeSlot = nodeSlot
+		x.hasAdvancedFeed = s.HasSessionReaders()
 	}
 
 	t.currentGeneration[o.Sequence] = x

@@ -132,9 +132,35 @@ func (n *Node) isCutOff() bool { return !n.Up && !n.Ended }
 
 func (n *Node) isRejoiningAt(at int64) bool { return n.ReturnedAt != 0 && at-n.ReturnedAt < rejoinTime }
 
+// originalSources holds the dependencies of a sequence from before OnceSequence.RepeatFrom.
+type originalSources struct {
+	dependencies      []wire.OnceSequenceDependency
+	highestDroppedSeq uint64
+}
+
+// find returns the source that has accepted the publication n. It returns zero if several may have.
+func (s *originalSources) find(n uint64) (found wire.OnceSequenceDependency) {
+	if s == nil || n <= s.highestDroppedSeq {
+		return found
+	}
+
+	for _, d := range s.dependencies {
+		switch {
+		case d.N < n:
+		case found.N != 0:
+			return wire.OnceSequenceDependency{}
+		default:
+			found = d
+		}
+	}
+	return found
+}
+
 // RepeatFrom records that the publisher sends its publications from the n-th on again, so that no
 // subscriber waits for their originals.
 func (s *OnceSequence) RepeatFrom(n uint64) {
+	s.originals = &originalSources{slices.Clone(s.dependencies), s.highestDroppedDependencySeq}
+
 	s.highestDroppedDependencySeq = min(s.highestDroppedDependencySeq, n)
 	for i := range s.dependencies {
 		d := &s.dependencies[i]
@@ -144,14 +170,24 @@ func (s *OnceSequence) RepeatFrom(n uint64) {
 }
 
 // MarkRepeat adds the milliseconds since its original to a repeated publication. They travel as a
-// last dependency whose N is 0, which orders nothing. o is valid until the next call.
-func (s *Store) MarkRepeat(o *wire.OnceSequencePosition, millis uint64) {
+// last dependency whose N is 0, which orders nothing. That dependency names the source of the
+// original, if it is known. o is valid until the next call for any sequence.
+func (s *OnceSequence) MarkRepeat(o *wire.OnceSequencePosition, millis uint64) {
 	after := o.After
 	if len(after) == wire.MaxOnceSequenceDependencies {
 		o.Older = max(o.Older, after[0].N)
 		after = after[1:]
 	}
-	o.After = append(append(s.repeatDependencies[:0], after...), wire.OnceSequenceDependency{Number: millis})
+	after = append(s.store.repeatDependencies[:0], after...)
+
+	// RepeatFrom removes the dependency that has the original's number if a sequence is repeated
+	// from its beginning.
+	original := s.originals.find(o.N)
+	if original.N != 0 && len(after) == 0 {
+		after = append(after, wire.OnceSequenceDependency{Source: original.Source, Number: original.Number})
+	}
+
+	o.After = append(after, wire.OnceSequenceDependency{Source: original.Source, Number: millis})
 }
 
 // originalAgeOf returns the milliseconds that MarkRepeat has added, or 0.

@@ -64,6 +64,8 @@ type Node struct {
 	ContactAt  int64
 	ReturnedAt int64 // when its link has last reconnected, or 0
 	Started    int64 // when the node started, on the local clock
+	// StartReportedAt is when the node itself has last reported Started, or 0 if only peers have.
+	StartReportedAt int64
 
 	// Resets counts the times that frames between the two nodes were lost.
 	Resets uint64

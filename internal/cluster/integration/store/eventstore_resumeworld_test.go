@@ -23,6 +23,7 @@ type resumeWorld struct {
 	sessions   map[*simtest.Loop]map[transport.ConnID]*session
 	maxMessage int          // that new sessions accept
 	features   wamp.Feature // that new sessions announce as subscribers, besides the usual ones
+	agent      string       // of new subscribers, which keep it when they reconnect
 }
 
 func newResumeWorld(t testing.TB, workers int, names ...string) *resumeWorld {
@@ -189,6 +190,7 @@ func lookup(d any, key string) any {
 type subscriber struct {
 	*session
 	w        *resumeWorld
+	agent    string
 	topics   []string
 	names    map[uint64]string
 	position any
@@ -203,7 +205,7 @@ type subscriber struct {
 }
 
 func (w *resumeWorld) subscriber(node string, topics ...string) *subscriber {
-	c := &subscriber{w: w, topics: topics, names: map[uint64]string{}}
+	c := &subscriber{w: w, agent: w.agent, topics: topics, names: map[uint64]string{}}
 	c.connect(node)
 	return c
 }
@@ -224,7 +226,7 @@ func (s *subscriber) beginResume(node string) uint64 {
 	if s.session != nil {
 		s.close()
 	}
-	s.session = s.w.session(node, s.w.node(node).Workers()-1)
+	s.session = s.w.sessionOfAgent(node, s.w.node(node).Workers()-1, s.agent)
 	positions := s.await(s.ask(wamp.Subscribe, codec.Dict{}, wamp.TopicPosition))[2]
 	s.onEvent = func(subscription, publication uint64, args []any) {
 		if subscription == positions {
