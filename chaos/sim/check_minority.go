@@ -65,6 +65,10 @@ func (s *minorityScene) isCleanSplit() bool {
 
 func (s *minorityScene) checkEvents() {
 	for x := range s.deliveryChecker.expectedDeliveries {
+		if x.subscription.requestedAt >= s.beganAt { // the other side does not know of it
+			continue
+		}
+
 		s.counters.MinorityDeliveries++
 		if x.subscription.arrivalTimes[x.publication.messageTag] == 0 {
 			s.world.reportViolation("%s: %v never gets %v; its notices are %v", ruleNoDiscardedEvent,
@@ -236,9 +240,8 @@ func (s *minorityScene) wasGivenUpByThirdSide(u *minorityUser) bool {
 }
 
 // checkPlainDuplicate is called when an ordinary subscriber gets an event that it has had before. A
-// new session may get a retry, and the repeat of an event from the second in which it began.
+// new session may get a retry.
 func (s *minorityScene) checkPlainDuplicate(x *userSession, p *publication) {
-	const tolerance = int64(time.Second + 100*time.Millisecond)
 	isOnlyRepeated := !slices.ContainsFunc(p.attempts[1:], func(t *publishAttempt) bool { return !t.isRepeat })
 
 	// The original or a repeat can also be late, if the session's node was cut off from its source.
@@ -246,7 +249,7 @@ func (s *minorityScene) checkPlainDuplicate(x *userSession, p *publication) {
 		return s.groupOf(t.session.node) != s.groupOf(x.node)
 	})
 	hasLostOriginal := s.nodeExited(p.session.node, p.sentAt, s.world.now)
-	isOldRepeat := p.wasRepeated() && isOnlyRepeated && p.sentAt < x.joinedAt-tolerance
+	isOldRepeat := p.wasRepeated() && isOnlyRepeated && p.sentAt < x.joinedAt-repeatAgeTolerance
 
 	if len(x.user.sessions) == 1 || (isOldRepeat && isFromOwnSide && hasLostOriginal) {
 		s.world.reportViolation("%v gets %v again in the ordinary subscription of session %v", x.user, p.describe(), x)

@@ -68,6 +68,7 @@
 // Resumers repeat acknowledged publications when their new node demands that, and two of three leave
 // a minority (resumer_minority.go). check_discards.go accepts out_of_order only for an event that no
 // repeat could have saved. Without --swarm, one of four repeats nothing, so that the notice occurs.
+// No repeat may reach a subscription that is younger than its original (check_repeats.go).
 //
 // The order of a replay across publishers has scenes of its own (replays.go).
 //

@@ -228,6 +228,9 @@ func (s *minorityScene) partition(d time.Duration) {
 	hub := s.groups[len(s.groups)-1][0]
 	s.splitEndsAt = w.now + int64(d)
 	isOutbound := w.withProbability(0.5)
+	for range 2 {
+		w.scheduleAfter(w.randomDuration(0, min(d, 5*time.Second)), pickRandom(w.random, s.users).subscribeLate)
+	}
 
 	for i, a := range s.groups {
 		for _, b := range s.groups[:i] {

@@ -112,6 +112,15 @@ func (u *minorityUser) startActions() {
 	})
 }
 
+// subscribeLate adds a subscription that the repeats of earlier events must not reach.
+func (u *minorityUser) subscribeLate() {
+	r := u.client
+	if len(r.application.subscriptions) == 1 {
+		r.subscriber.Add(r.application.subscribe(pattern{wamp.Exact, minorityLogTopics[0]}))
+		r.runSubscriber()
+	}
+}
+
 func (u *minorityUser) retain(topic string) *publication {
 	return u.client.addOncePublication(publication{topic: topic, isRetained: true})
 }
@@ -184,8 +193,10 @@ func (us *userSession) subscribeTo(topic string, match wamp.Match, onEvent func(
 func (us *userSession) onPlainEvent(m *codec.Message) {
 	u := us.user
 	tag, _ := decodeTag(us.serializer, m.Payload)
+	p := u.scene.ledger.publicationsByTag[tag]
+	u.scene.ledger.checkRepeatAge(us.resumingConnection, m, p, us.joinedAt)
 	if u.plainEvents[tag] {
-		u.scene.checkPlainDuplicate(us, u.scene.ledger.publicationsByTag[tag])
+		u.scene.checkPlainDuplicate(us, p)
 	}
 	u.plainEvents[tag] = true
 }
