@@ -1,6 +1,7 @@
 import type {Connection} from "./connection.ts";
 import type {Dialer} from "./dialer.ts";
 import type {Host} from "./host.ts";
+import type {OnceStream} from "./once.ts";
 
 const maxFormerConnections = 4;
 /** How long a former connection serves after the end of the partition, so that all nodes learn the new routes. */
@@ -15,14 +16,21 @@ const formerPatience = 1000;
 export class MinorityWatcher {
   #host: Host;
   #dialer: Dialer;
+  #once: OnceStream;
   #onfound: (old: Connection, connection: Connection) => void;
   #search?: AbortController;
   /** The reach with which the search has begun. */
   #searchReach = 0;
 
-  constructor(host: Host, dialer: Dialer, onfound: (old: Connection, connection: Connection) => void) {
+  constructor(
+    host: Host,
+    dialer: Dialer,
+    once: OnceStream,
+    onfound: (old: Connection, connection: Connection) => void,
+  ) {
     this.#host = host;
     this.#dialer = dialer;
+    this.#once = once;
     this.#onfound = onfound;
     host.closing.addEventListener("abort", () => this.stopSearch());
   }
@@ -46,6 +54,8 @@ export class MinorityWatcher {
       await connection.timers.sleep(retireDelay);
       if (connection.minorityNotice === notice) connection.retire();
     } else if (connection.current) {
+      if (reach && !this.#search) this.#once.searchedAt = Date.now();
+
       // With a lower reach, the nodes that have refused the client may accept it. With a higher one,
       // an attempt in flight may lead to a node that is no better.
       if (reach !== this.#searchReach) this.stopSearch();
@@ -66,7 +76,15 @@ export class MinorityWatcher {
     old.isInFirstRound = true;
     signal.addEventListener("abort", endFirstRound);
 
-    const connection = await this.#dialer.searchBetterNode(old, signal, endFirstRound);
+    let connection = await this.#dialer.searchBetterNode(old, signal, endFirstRound);
+    const stay = this.#once.remainingStay;
+    if (connection && !signal.aborted && stay > 0) {
+      connection.leave(0);
+      endFirstRound();
+      await old.timers.sleep(stay);
+      if (signal.aborted) return;
+      connection = await this.#dialer.searchBetterNode(old, signal, endFirstRound);
+    }
     if (!connection || signal.aborted) return connection?.leave(0);
 
     formers.unshift(old);

@@ -5,10 +5,12 @@ The old connection stays open until the partition ends, for the callers and call
 
 import asyncio
 import functools
+import time
 from collections.abc import Awaitable, Callable
 
 from ._connection import Connection, MinorityNotice
 from ._dialer import Dialer
+from ._once import OnceStream
 from ._queue import RequestQueue
 from ._tasks import Tasks, wait_any
 
@@ -25,11 +27,13 @@ class MinorityWatcher:
         tasks: Tasks,
         dialer: Dialer,
         requests: RequestQueue,
+        once: OnceStream,
         on_found: Callable[[Connection, Connection], Awaitable[None]],
     ) -> None:
         self._tasks = tasks
         self._dialer = dialer
         self._requests = requests
+        self._once = once
         self._on_found = on_found
         self._search: asyncio.Task[None] | None = None
         # The reach with which the search has begun.
@@ -64,6 +68,9 @@ class MinorityWatcher:
         if not connection.current:
             return
 
+        if reach and self._search is None:
+            self._once.searched_at = time.time()
+
         # With a lower reach, the nodes that have refused the client may accept it. With a higher one, an attempt in
         # flight may lead to a node that is no better.
         if reach != self._search_reach:
@@ -80,6 +87,13 @@ class MinorityWatcher:
 
     async def _leave(self, old: Connection) -> None:
         connection = await self._dialer.search_better_node(old, self._end_first_round)
+        stay = self._once.remaining_stay
+        if stay > 0:
+            connection.leave_at_once()
+            self._end_first_round()
+            await asyncio.sleep(stay)
+            connection = await self._dialer.search_better_node(old, self._end_first_round)
+
         self._search = None
         old.is_in_first_round = False
         if not old.current:
