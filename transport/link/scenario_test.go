@@ -203,6 +203,8 @@ func (sc *scenario) nodeCommand(what string, n *simNode, plain []string, set map
 		}
 		n.m.SetKeys(keys[0], keys[1:])
 		n.input(Input{Kind: InWithdrawn})
+	case "redial":
+		n.input(Input{Kind: InRedial})
 	case "retire":
 		n.input(Input{Kind: InRetire})
 	case "stall":
