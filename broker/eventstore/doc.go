@@ -92,6 +92,8 @@
 //     response could precede the last acknowledgement.
 //   - Events that were acknowledged by former replicas, or without one, are below Status.Debt, and
 //     the longest replica reaches that number.
+//   - A starting node acknowledges nothing while its initial status, which names no replicas, may be
+//     current. If that is the status which the witness knows, no replica is needed.
 //
 // If any of these is unknown, the notice is unreachable.
 //
@@ -244,8 +246,7 @@
 //     events of its publisher have arrived from the replica, because the crash was not confirmed or
 //     a budget is below the largest frame (large_retries.go).
 //   - Peers confirm a crash when the node's address refuses a connection. If a node of another
-//     cluster takes the address first, the notice is unreachable instead of crashed. So it is if a
-//     starting node crashes in the round trip between its first status and its choice of replicas.
+//     cluster takes the address first, the notice is unreachable instead of crashed.
 //   - With two nodes, the events of a stopped node remain only on its peer. If that peer crashes
 //     later, a subscriber that has been absent since before the stop gets unreachable.
 //   - A restart of the whole cluster causes unreachable, and evicted for a subscriber that misses

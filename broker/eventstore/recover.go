@@ -36,7 +36,14 @@ type replicaQuery struct {
 // isComplete reports whether the longest replica has every event that the source acknowledged
 // before it crashed.
 func (q *replicaQuery) isComplete(source *sourceNode) bool {
-	return q.wasInContactUntilSourceEnd && len(source.Replicas) > 0 && q.longestReplicaLatestNumber >= source.Debt &&
+	if !q.wasInContactUntilSourceEnd {
+		return false
+	}
+	if source.isInitial() {
+		return true
+	}
+
+	return len(source.Replicas) > 0 && q.longestReplicaLatestNumber >= source.Debt &&
 		!slices.ContainsFunc(source.Replicas, func(id uint64) bool { return !slices.Contains(q.respondedNodeIDs, id) })
 }
 

@@ -1,6 +1,7 @@
 package eventstore
 
 import (
+	"math"
 	"slices"
 
 	"kleeblatt/internal/base/machine"
@@ -16,10 +17,18 @@ const (
 	replicaReplacementDelay = 250 * millisecond
 )
 
+// initialDebt is the Status.Debt of a node that has neither chosen replicas nor begun to serve. The
+// node acknowledges nothing while a peer may consider that status current, so a witness of its crash
+// needs no replica. Release 0.14 passes the value on, and reports such a crash as unreachable.
+const initialDebt = math.MaxUint64
+
+func (s *Status) isInitial() bool { return s.Debt == initialDebt }
+
 // announcedReplicaSet is a replica set and the status version that announced it.
 type announcedReplicaSet struct {
 	statusVersion  uint64
 	replicaNodeIDs []uint64
+	isInitial      bool // see initialDebt
 }
 
 // announcedReplicaSets are the replica sets that a peer may still consider current, the newest
@@ -27,7 +36,7 @@ type announcedReplicaSet struct {
 type announcedReplicaSets []announcedReplicaSet
 
 func (s *announcedReplicaSets) add(version uint64, replicas []uint64) {
-	*s = append(*s, announcedReplicaSet{version, replicas})
+	*s = append(*s, announcedReplicaSet{statusVersion: version, replicaNodeIDs: replicas})
 }
 
 // dropOutdated drops the replica sets that are outdated once all peers have confirmed a status
@@ -43,11 +52,13 @@ func (s *announcedReplicaSets) dropOutdated(version uint64) bool {
 
 // acknowledgingReplicas returns the replicas whose confirmation allows a publication to be
 // acknowledged: those that are in every non-empty replica set. alone is true if all sets are empty,
-// so that the node acknowledges without a replica.
+// so that the node acknowledges without a replica. The initial set allows no acknowledgement.
 func (s announcedReplicaSets) acknowledgingReplicas() (replicas []uint64, alone bool) {
 	alone = true
 	for _, x := range s {
 		switch {
+		case x.isInitial:
+			return nil, false
 		case len(x.replicaNodeIDs) == 0:
 			continue
 		case alone:
@@ -113,7 +124,16 @@ func (r *Roster) chooseReplicas() {
 	if r.mayLackAcknowledgedEvents(replicas) {
 		self.Debt = r.ensureNextPublicationBase().number
 	}
+	r.announceReplicas(replicas)
+}
+
+func (r *Roster) announceReplicas(replicas []uint64) {
+	self := r.localNodeRecord()
 	self.Replicas = replicas
+	if self.isInitial() {
+		self.Debt = 0
+	}
+
 	r.announceStatus()
 	r.replicaSets.add(self.Version, replicas)
 }
@@ -170,7 +190,7 @@ func (r *Roster) announceStatus() {
 // dropOutdatedReplicaSets discards this node's outdated replica sets once every peer has confirmed
 // a newer one. It does not wait for a disconnected peer whose lease has ended (witness.go).
 func (r *Roster) dropOutdatedReplicaSets() {
-	if len(r.replicaSets) == 1 {
+	if r.awaitsUnknownWitness() || len(r.replicaSets) == 1 {
 		return
 	}
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// zonedRoster is the roster of a node in zone a, whose peers never confirm its status.
+// zonedRoster is the roster of a node in zone a, whose peers confirm only its first replicas.
 type zonedRoster struct {
 	*Roster
 	t     *testing.T
@@ -31,6 +31,11 @@ func (r *zonedRoster) link(id uint64, zone string) {
 		}
 	}
 	r.zones[id] = zone
+
+	if r.replicaSets[0].isInitial {
+		deliverStatuses(r.t, r.Roster, uint8(id), peer, 1)
+		deliverStatuses(r.t, peer, 1, r.Roster, uint8(id))
+	}
 }
 
 func (r *zonedRoster) unlink(id uint64) {
@@ -141,14 +146,25 @@ func TestCrashRightAfterAChangeOfReplicas(t *testing.T) {
 		}, false},
 	} {
 		r := newZonedRoster(t)
-		if r.isAcknowledged() {
-			t.Errorf("%s: a starting node acknowledges without a replica", name)
-		}
 		c.change(r)
 		source := &sourceNode{Node: r.View().Nodes.All[0]}
 		query := replicaQuery{wasInContactUntilSourceEnd: true, respondedNodeIDs: source.Replicas}
 		if got := query.isComplete(source); got != c.losesNothing {
 			t.Errorf("%s: the notice has complete: %v", name, got)
 		}
+	}
+}
+
+func TestStartingNodeAcknowledgesNothingWithoutAReplica(t *testing.T) {
+	r := newZonedRoster(t)
+	if r.isAcknowledged() {
+		t.Error("a starting node acknowledges before it has a replica")
+	}
+
+	r.link(1, "")
+	r.unlink(1)
+	r.Tick(r.now + statusLease)
+	if r.isAcknowledged() {
+		t.Error("a starting node acknowledges after it has lost its replica")
 	}
 }

@@ -174,3 +174,40 @@ func TestSlowlyFlappingLinkDelaysAcknowledgementsForAtMost10s(t *testing.T) {
 		}
 	}
 }
+
+// A peer that has only the initial status concludes from a crash that nothing was acknowledged.
+func TestNodeAcknowledgesNothingWhileAPeerMayRelyOnItsInitialStatus(t *testing.T) {
+	for _, meetsAnotherPeer := range []bool{false, true} {
+		r := NewRoster(RosterConfig{ID: 1, Name: "1", Workers: 1, Now: second})
+		r.LinkUp(second, 2, 3, false) // this peer never responds
+		if meetsAnotherPeer {
+			b := newTestNode(2, DefaultMaxBytes).roster
+			r.LinkUp(second, 1, 2, false)
+			b.LinkUp(second, 1, 1, false)
+			for range 3 {
+				deliverStatuses(t, r, 1, b, 1)
+				deliverStatuses(t, b, 1, r, 1)
+			}
+		}
+
+		r.SetServing()
+		if nodes := r.View().Nodes; nodes.Alone || len(nodes.AckFrom) > 0 {
+			t.Errorf("another peer: %t: the node acknowledges while the silent peer is linked", meetsAnotherPeer)
+		}
+
+		r.LinkSilent(2*second, 2)
+		var nodes *Nodes
+		for nodes == nil || (!nodes.Alone && len(nodes.AckFrom) == 0) {
+			if r.WakeAt() == 0 {
+				t.Fatalf("another peer: %t: the node never acknowledges", meetsAnotherPeer)
+			}
+			r.Tick(r.WakeAt())
+			if v := r.View(); v != nil {
+				nodes = v.Nodes
+			}
+		}
+		if want := 2*second + statusLease; r.now != want {
+			t.Errorf("another peer: %t: the node acknowledges from %d on, want %d", meetsAnotherPeer, r.now, want)
+		}
+	}
+}

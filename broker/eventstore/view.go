@@ -48,7 +48,7 @@ type Status struct {
 	// Replicas are the nodes that hold copies of the replay buffers.
 	Replicas []uint64
 	// Debt is the publication number above which Replicas hold every acknowledged publication.
-	// Earlier ones may have been acknowledged by former replicas, or without one.
+	// Earlier ones may have been acknowledged by former replicas, or without one. See also initialDebt.
 	Debt    uint64
 	Leaving bool // the node is shutting down
 }

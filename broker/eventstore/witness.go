@@ -1,5 +1,7 @@
 package eventstore
 
+import "kleeblatt/internal/base/machine"
+
 // A peer's status names the replicas that hold its acknowledged events. This node holds a lease on
 // that status: the peer acts on another one only when this node has confirmed it, or statusLease
 // after their last contact. If the peer closes its connection and refuses a new one during the
@@ -59,6 +61,32 @@ func (r *Roster) requireFreshStatus(l *peerLinkState) {
 func (l *peerLinkState) isStatusFresh(m *nodeRecord, kind statusKind) bool {
 	return m.confirmedStatusVersion >= l.versionToConfirm &&
 		(kind != statusUpdate || (m.awaitsStatus && l.versionToConfirm != 0))
+}
+
+// awaitsUnknownWitness reports whether a peer that has not sent a status yet may rely on this
+// node's initial one. The other peers have records, which track their leases.
+func (r *Roster) awaitsUnknownWitness() (awaits bool) {
+	if !r.replicaSets[0].isInitial {
+		return false
+	}
+
+	for i := range r.links {
+		switch l := &r.links[i]; {
+		case !l.hasInitialStatus || l.peerRecordIsCurrent:
+			l.hasInitialStatus = false
+		case l.isUp:
+			awaits = true
+		default:
+			l.hasInitialStatus = false
+			r.unknownLeaseEndsAt = r.now + statusLease
+		}
+	}
+
+	if r.now < r.unknownLeaseEndsAt {
+		r.wakeAt = machine.EarlierDeadline(r.wakeAt, r.unknownLeaseEndsAt)
+		return true
+	}
+	return awaits
 }
 
 // LinkSilent is like LinkDown for a link whose connection is still open.

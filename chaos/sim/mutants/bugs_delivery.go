@@ -732,6 +732,12 @@ var deliveryMutants = []mutant{
 		"a starting node acknowledges without a replica",
 	},
 	{
+		"broker/eventstore/replicas.go",
+		"case x.isInitial:",
+		"case false:",
+		"a node acknowledges under its initial status",
+	},
+	{
 		"broker/eventstore/orphans.go",
 		"skippedRange{subscription, n,",
 		"skippedRange{allSubscriptions, n,",

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -99,5 +100,31 @@ func TestPastEventsAreCompleteDuringTheStartOfANode(t *testing.T) {
 	}
 	if result[0] != uint64(wamp.Result) || strings.Contains(fmt.Sprint(result), "complete") {
 		t.Errorf("the call returns %v, want a result without a notice", result)
+	}
+}
+
+// The node's first status names no replicas, because it has not heard from its peers yet.
+func TestCrashAtAnyMomentOfAStartIsConfirmed(t *testing.T) {
+	t.Parallel()
+	noticeCount := 0
+	for uptime := 50 * time.Millisecond; uptime < time.Second; uptime += 25 * time.Millisecond {
+		w := newResumeWorld(t, 1, "a")
+		sub := w.subscriber("a", "t")
+		w.Latency = 40 * time.Millisecond
+
+		b := w.Start("b", 1)
+		w.SetMember(b, w.node("a"), true)
+		w.SetMember(w.node("a"), b, true)
+		w.Advance(uptime)
+		w.Kill(b)
+		w.Advance(35 * time.Second)
+
+		noticeCount += len(sub.gaps)
+		if slices.Contains(sub.gaps, "unreachable b t") {
+			t.Errorf("a crash after %v causes the notices %q, want no unreachable", uptime, sub.gaps)
+		}
+	}
+	if noticeCount == 0 {
+		t.Error("no crash has caused a notice, so the nodes have never met")
 	}
 }
