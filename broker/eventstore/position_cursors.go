@@ -15,7 +15,6 @@ import (
 // cursorWriter appends the cursors of one position.
 type cursorWriter struct {
 	*messageEncoder
-	version byte
 	// truncates is set if the entries of skipUpTo are too many, so that the cursors pass them.
 	truncates bool
 	// spareEntries is what is left for the entries of earlyUpTo. Without one, a resume can only
@@ -23,9 +22,9 @@ type cursorWriter struct {
 	spareEntries int
 }
 
-func (r *SessionReader) appendCursors(e *messageEncoder, version byte) {
+func (r *SessionReader) appendCursors(e *messageEncoder) {
 	s := r.store
-	w := cursorWriter{messageEncoder: e, version: version, spareEntries: maxSkipEntriesInPosition}
+	w := cursorWriter{messageEncoder: e, spareEntries: maxSkipEntriesInPosition}
 	for _, c := range r.cursors {
 		w.spareEntries -= len(c.skipUpTo)
 	}
@@ -78,10 +77,6 @@ func (w *cursorWriter) writeCursor(c *sourceCursor, previous uint64) uint64 {
 
 	early := c.pendingEarlyEntries(w.spareEntries)
 	w.spareEntries -= len(early)
-	if w.version == positionFormat1 {
-		skips = mergeEarlyEntries(skips, early)
-		early = nil
-	}
 
 	// Release 0.14 ignores isOnlyStart, and must not conclude that the client has had a notice.
 	hadNotice := c.outageReported && !c.isOnlyStart

@@ -1,7 +1,5 @@
 package eventstore
 
-import "maps"
-
 // Format 1 is only read. Release 0.14 writes it for server-sent events and other clients without
 // x_position_parts, so the release after this one needs no reader.
 //
@@ -34,19 +32,6 @@ const (
 	floorFlagInherited   = 1 << 1
 	floorFlagBits        = 2
 )
-
-func mergeEarlyEntries(skips, early map[uint64]uint64) map[uint64]uint64 {
-	if len(early) == 0 {
-		return skips
-	}
-
-	entries := map[uint64]uint64{}
-	maps.Copy(entries, skips)
-	for id, number := range early {
-		entries[id|earlyEntryBit] = number
-	}
-	return entries
-}
 
 // listedSequence is an entry of the list of sequences.
 type listedSequence struct {
