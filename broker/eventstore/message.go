@@ -204,15 +204,6 @@ func (d *messageDecoder) readUint() uint64 {
 	return n
 }
 
-// readTrailingUint reads a number with which only newer releases end a message. It returns 0 if
-// there is none.
-func (d *messageDecoder) readTrailingUint() uint64 {
-	if len(d.unread) == 0 {
-		return 0
-	}
-	return d.readUint()
-}
-
 // readUintUpTo reads a number that must not exceed limit.
 func (d *messageDecoder) readUintUpTo(limit int) int {
 	n := d.readUint()

@@ -215,7 +215,7 @@ func (s *Store) onReplicaQueryResponse(node uint64, d *messageDecoder) {
 	sealed := false
 	d.readFlags(&sealed)
 	includedReplicas := d.readIDs()
-	latestLarge := d.readTrailingUint()
+	latestLarge := d.readUint()
 
 	if d.hasFailed || f == nil || f.pendingQuery == nil || f.pendingQuery.requestSerial != serial {
 		return
