@@ -167,7 +167,8 @@
 //     Further ones fail with [ErrQueueFull]. With NoOnce they wait instead, unless they come from
 //     a hook or their context is done.
 //   - The client remembers up to 16,384 or 4 MiB of the publications that were acknowledged in the
-//     last 3 minutes. It repeats those that its next node may lack because of a partition.
+//     last 3 minutes. It repeats those that its next node may lack because of a partition. If it
+//     has forgotten some of those, it leaves a node that is cut off only after 30 s.
 //   - With NoOnce and NoWait, up to 16 MiB of publications are queued for hooks and for contexts
 //     that are done while the node does not read. Further ones fail with [ErrNotSent], except that
 //     those with a canceled context wait.
