@@ -90,6 +90,9 @@
 //   - A call that finds no callee in the current session continues there (fallback.go).
 //   - Its testaments are flushed once the new node knows that the session was replaced.
 //
+// The search fetches a token only for a node that accepts it (search_token.go). Calls that find no
+// callee during its first round are held, and retried after that round (search_calls.go).
+//
 // Code that asks whether an earlier session can still hand something over uses session.isLost, which
 // includes former sessions.
 //

@@ -152,4 +152,7 @@
 //   - The partition begins between the peers' responses and the event's delivery.
 //   - The node needs far peers for its half. They are not awaited until a ping is overdue.
 //   - The partition is one-way, and new bytes of the peers keep arriving, as on a congested link.
+//
+// Before a node accepts a client that leaves a minority, it redials its lost peers
+// (minority_redial.go), so that the end of a site's outage moves nobody.
 package cluster
