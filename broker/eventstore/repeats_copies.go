@@ -109,6 +109,7 @@ func (r *SessionReader) needsNoCopy(f *wire.Frame, id uint64) bool {
 		repeatedAt = c.reachedTime
 	}
 	if isOriginalBefore(sub.startedAt, repeatedAt, age) {
+		r.RecordSkippedEvent() // the next session would otherwise take the original for overtaken
 		return true
 	}
 

@@ -88,6 +88,28 @@ func TestRepeatReachesOnlyEarlierSubscriptions(t *testing.T) {
 	}
 }
 
+func TestOriginalOfAWithheldRepeatCausesNoNotice(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	w.subscriber("b", "t")
+	pub := &oncePublisher{w: w}
+	pub.connect("a")
+	w.Isolated["a"] = true
+	sentAt := w.Now
+	pub.publish("t", 0)
+	sub := w.subscriber("c", "t")
+
+	pub.connect("b")
+	pub.repeat("t", 0, time.Duration(w.Now-sentAt))
+	pub.publish("t", 1)
+	w.Advance(20 * time.Millisecond)
+	sub.connect("a")
+	w.Isolated["a"] = false
+	w.Advance(10 * time.Second)
+
+	sub.has("1")
+}
+
 // The time of the absence must not count as time before the subscription.
 func TestRepeatOfAnEventFromAnAbsenceArrives(t *testing.T) {
 	t.Parallel()
