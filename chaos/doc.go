@@ -12,6 +12,7 @@
 //	  partitiondemo  the program of "make demo-partition"
 //
 //	clients  the suite that checks client libraries against the client specification
+//	  deployment     its random runs on the output of kleeblatt init, and their comparison with a release
 //
 //	bench    the figures of docs/internals/performance.md
 //	  compare        runs the workloads in the other directories, beside other routers

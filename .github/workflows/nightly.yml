@@ -74,6 +74,8 @@ jobs:
             command: make processes SUITES=applications
           - name: partitions
             command: bin/kleeblatt-chaos partition --faults 50 --seed $(date +%s)
+          - name: random runs against the last release
+            command: make clients-against SEED=$(date +%s)
           - name: board on PostgreSQL
             command: .ci/board postgres
           - name: backend guides

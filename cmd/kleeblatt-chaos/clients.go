@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -21,7 +22,8 @@ Checks client libraries against the client specification. It starts nodes on the
 scenarios with each adapter through a proxy that injects faults. With several adapters it also tests them with
 each other. The exit status is 0 only if no scenario fails. See docs/internals/client-suite.md.
 
-With --random, it plays random applications under aimed faults instead of the scenarios.
+With --random, it plays random applications instead of the scenarios: with the adapters under aimed faults, and as root
+also in deployments of kleeblatt init whose machines fail. --against compares the deployments with a release.
 
 `
 
@@ -62,10 +64,27 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 	flags.BoolVar(&random, "random", false, "play random runs instead of the scenarios")
 	runs := flags.Int("runs", 72, "with --random: the number of runs")
 	seed := flags.Uint64("seed", 0, "with --random: the seed of the first run")
+	var plan deploymentPlan
+	only := flags.String("only", "", "with --random: play only the `PART` aimed or deployments")
+	flags.StringVar(&plan.against, "against", "",
+		"with --random: also play the deployments with this `COMMIT`, and fail if the tested build is clearly worse")
+	flags.StringVar(
+		&plan.commit,
+		"commit",
+		"",
+		"with --only deployments: test this `COMMIT` instead of the working directory",
+	)
+	flags.IntVar(
+		&plan.clusters,
+		"clusters",
+		runtime.NumCPU(),
+		"with --random: the number of deployments at the same time",
+	)
 	if err := parseFlags(flags, args, clientsUsage, out, stderr); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 || len(cfg.Adapters) == 0 || cfg.Parallel < 1 || cfg.Timeout <= 0 {
+	lacksAdapter := len(cfg.Adapters) == 0 && *only != partDeployments
+	if flags.NArg() > 0 || lacksAdapter || cfg.Parallel < 1 || cfg.Timeout <= 0 {
 		return usageError(
 			"clients needs at least one --adapter and a --parallel and --timeout above 0, and accepts no positional arguments",
 		)
@@ -73,8 +92,12 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 	given := map[string]bool{}
 	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	switch {
-	case !random && (given["runs"] || given["seed"]):
-		return usageError("--runs and --seed need --random")
+	case !random && (given["runs"] || given["seed"] || given["only"] || given["against"] || given["clusters"]):
+		return usageError("--runs, --seed, --only, --against and --clusters need --random")
+	case !slices.Contains([]string{"", partAimed, partDeployments}, *only) || plan.clusters < 1:
+		return usageError("--only must be %s or %s, and --clusters above 0", partAimed, partDeployments)
+	case given["commit"] && *only != partDeployments, given["against"] && *only == partAimed:
+		return usageError("--commit needs --only %s, and --against needs that part", partDeployments)
 	case random && (given["run"] || given["skip"] || given["scenarios"] || *runs < 1):
 		return usageError("--random needs --runs above 0, and cannot be combined with --run, --skip or --scenarios")
 	case random && cfg.BlocksWebSocket:
@@ -83,7 +106,7 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 		return runRandomClients(ctx, clientsuite.RandomConfig{
 			Binary: cfg.Binary, Adapters: cfg.Adapters, FirstSeed: *seed, Runs: *runs, Parallel: cfg.Parallel,
 			Timeout: cfg.Timeout,
-		}, out, verbose)
+		}, *only, plan, out, verbose)
 	}
 	var err error
 	cfg.Scenarios, err = selectScenarios(dir, selected, skipped)

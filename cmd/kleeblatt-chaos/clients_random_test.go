@@ -10,7 +10,10 @@ import (
 )
 
 func TestRandomRunsRejectTheFlagsOfScenarios(t *testing.T) {
-	for _, flags := range []string{"--seed 3", "--runs 3", "--random --runs 0", "--random --run keep"} {
+	for _, flags := range []string{
+		"--seed 3", "--runs 3", "--random --runs 0", "--random --run keep", "--against HEAD", "--random --only all",
+		"--random --commit HEAD", "--random --only aimed --against HEAD", "--random --clusters 0",
+	} {
 		if status := run(strings.Fields("clients --adapter go "+flags), io.Discard, io.Discard); status !=
 			exitStatusUsage {
 			t.Errorf("%s: status %d, want %d", flags, status, exitStatusUsage)

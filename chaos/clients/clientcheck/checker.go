@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Fields is a command, reply or event of the adapter protocol, with the types of encoding/json.
@@ -23,6 +24,7 @@ type command struct {
 
 	issuedAt, repliedAt moment
 	succeeded           bool
+	issuedTime          time.Duration
 	endedAt             moment // when the application began to unsubscribe, leave, close or cancel
 
 	handler   *handler // of a subscribe
@@ -33,7 +35,7 @@ type command struct {
 func (c *command) option(name string) any { return dict(c.fields["options"])[name] }
 
 // isOnce reports whether a publication is retried, which is the default.
-func (c *command) isOnce() bool { return c.option("once") != false }
+func (c *command) isOnce() bool { return c.option("once") != false && !c.client.isBackend() }
 
 func (c *command) topic() string { return text(c.fields["topic"]) }
 
@@ -56,11 +58,15 @@ type client struct {
 	receivedValues []delivery
 	// hasUnnoticedLoss is set from an interruption until the client reports it.
 	hasUnnoticedLoss bool
+	sessions, tokens int
 
 	handlersByTopic map[string][]*handler
 	publications    []*publication
 	closing         *command // nil until the application closes the client
 }
+
+// isBackend reports whether the client publishes over HTTP, one event at a time.
+func (cl *client) isBackend() bool { return cl.connect.fields["backend"] != nil }
 
 // Notices lists the reasons of the gap notices that a run's node faults can cause.
 type Notices struct {
@@ -85,9 +91,13 @@ type Checker struct {
 
 	firstNodeFault moment
 	outages        []period
+	cuts           []period // in which a fault took effect
 	faultsEndedAt  moment
 
 	violations []string
+
+	clock  time.Duration
+	counts Outcomes
 }
 
 // A period includes both of its ends.
@@ -110,6 +120,7 @@ func New(notices Notices) *Checker {
 		byTopic:     map[string][]*publication{},
 		relays:      map[string]*relay{},
 		invocations: map[int]int{},
+		counts:      Outcomes{},
 	}
 }
 
@@ -130,6 +141,8 @@ func (c *Checker) Command(name string, fields Fields) {
 		fields:   fields,
 		target:   c.byName[text(fields["on"])],
 		issuedAt: c.tick(),
+
+		issuedTime: c.clock,
 	}
 	c.commands = append(c.commands, cmd)
 	c.byName[name] = cmd
@@ -183,6 +196,12 @@ func (c *Checker) Reply(name string, reply Fields) {
 	if uri := text(dict(reply["error"])["uri"]); !cmd.succeeded && !c.mayFail(cmd, uri) {
 		c.violate("%s fails with %s", name, uri)
 	}
+	if !cmd.succeeded && (cmd.op == "call" || cmd.op == "publish") {
+		c.count(cmd.client, Failed)
+	}
+	if cmd.succeeded && cmd.op == "call" && argument(dict(reply["ok"]), 0) != argument(cmd.fields, 0) {
+		c.violate("%s has the result of another call: %v", name, reply["ok"])
+	}
 	if cmd.succeeded && cmd.op == "next" {
 		c.checkItem(cmd.target, dict(reply["ok"]))
 	}
@@ -196,6 +215,11 @@ func (c *Checker) mayFail(cmd *command, uri string) bool {
 	if cmd.client != nil && cmd.client.connect.endedAt != 0 && cmd.op != "close" {
 		return true
 	}
+	if cmd.op == "call" || (cmd.op == "publish" && cmd.client.isBackend()) {
+		isInOutage := slices.ContainsFunc(c.outages, period{cmd.issuedAt, c.now}.overlaps)
+		return isInOutage && (isLostCall(uri) || uri == "wamp.error.timeout")
+	}
+
 	switch uri {
 	case "wamp.error.canceled":
 		return cmd.endedAt != 0
@@ -215,6 +239,8 @@ func (c *Checker) mayFail(cmd *command, uri string) bool {
 func (c *Checker) Event(name, event string, fields Fields) {
 	cmd := c.byName[name]
 	c.tick()
+	c.countEvent(cmd, event, fields)
+
 	switch event {
 	case "event":
 		c.recordDelivery(cmd.handler, fields)
@@ -328,6 +354,12 @@ func (c *Checker) OutageBegan() {
 	c.RestartBegan()
 	c.outages = append(c.outages, period{c.tick(), never})
 }
+
+// CutBegan records that a fault is about to take effect, within an outage.
+func (c *Checker) CutBegan() { c.cuts = append(c.cuts, period{c.tick(), never}) }
+
+// CutEnded records that the fault has taken effect.
+func (c *Checker) CutEnded() { c.cuts[len(c.cuts)-1].to = c.tick() }
 
 // OutageEnded records that all nodes reach each other again.
 func (c *Checker) OutageEnded() { c.outages[len(c.outages)-1].to = c.tick() }

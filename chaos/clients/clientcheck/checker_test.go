@@ -3,18 +3,20 @@ package clientcheck
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // preamble precedes each run of testdata/runs.txt, whose first lines describe the format.
 const preamble = `
-do a connect {"user": "ann"}
+do a connect {"user": "ann", "kind": "page"}
 do b connect {"user": "bob"}
-do p connect
+do p connect {"kind": "publisher"}
 `
 
 func TestRuns(t *testing.T) {
@@ -26,11 +28,13 @@ func TestRuns(t *testing.T) {
 		title, script, _ := strings.Cut(run, "\n")
 		t.Run(title, func(t *testing.T) {
 			c := New(Notices{Always: []string{"evicted", "crashed"}, AfterFault: []string{"no_start"}})
-			var want []string
+			var want, wantOutcomes []string
 			for line := range strings.Lines(preamble + script) {
 				line = strings.TrimSpace(line)
 				if problem, ok := strings.CutPrefix(line, "! "); ok {
 					want = append(want, problem)
+				} else if outcome, ok := strings.CutPrefix(line, "= "); ok {
+					wantOutcomes = append(wantOutcomes, outcome)
 				} else if line != "" {
 					playLine(t, c, line)
 				}
@@ -39,8 +43,26 @@ func TestRuns(t *testing.T) {
 			if !slices.EqualFunc(got, want, strings.HasPrefix) {
 				t.Errorf("got %q, want %q", got, want)
 			}
+
+			slices.Sort(wantOutcomes)
+			if got := outcomeLines(c.Outcomes()); wantOutcomes != nil && !slices.Equal(got, wantOutcomes) {
+				t.Errorf("got the outcomes %q, want %q", got, wantOutcomes)
+			}
 		})
 	}
+}
+
+// outcomeLines returns the outcomes above 0, sorted.
+func outcomeLines(outcomes Outcomes) (lines []string) {
+	for kind, measures := range outcomes {
+		for measure, n := range measures {
+			if n > 0 {
+				lines = append(lines, fmt.Sprintf("%s: %s %d", kind, measure, n))
+			}
+		}
+	}
+	slices.Sort(lines)
+	return lines
 }
 
 func playLine(t *testing.T, c *Checker, line string) {
@@ -110,6 +132,15 @@ func playLine(t *testing.T, c *Checker, line string) {
 	case "outage":
 		c.OutageBegan()
 		c.OutageEnded()
+	case "begin":
+		c.OutageBegan()
+	case "inject":
+		c.CutBegan()
+		c.CutEnded()
+	case "mend":
+		c.OutageEnded()
+	case "at":
+		c.SetTime(time.Duration(number(words[1])) * time.Second)
 	case "calm":
 		c.FaultsEnded()
 	default:

@@ -6,6 +6,9 @@
 // connections on which each publication was sent. It knows nothing about positions, replays or the
 // clients' internals.
 //
+// Besides the rules, it counts [Outcomes]: what the faults have cost each kind of participant,
+// whether or not a rule allows it. Package deployment compares them with those of a release.
+//
 // The checks rely on these conventions of the runner:
 //
 //   - The first argument of a publication is a number that is unique in the run and increases.
@@ -13,7 +16,9 @@
 //   - A stream has the arguments [number, count]. Its items are 0 to count-1, and its result is
 //     count.
 //   - The value of an outbox record is a unique number.
-//   - A connect command has the field "user".
+//   - A connect command has the field "user". It may have "kind" for the outcomes, and has
+//     "backend" if the client publishes over HTTP, one event at a time.
+//   - A call returns its first argument. A register command has "unretried" if no caller retries.
 //   - A subscribe command with the field "twin" belongs to a client whose line has no faults.
 //   - One client relays to a topic, and nothing else is published to that topic.
 //
@@ -24,9 +29,10 @@
 // A handler gets no event twice or out of order, counting past and live events together. A client's
 // kept handlers share one order. Exceptions:
 //
-//   - A retained event has no order with other topics and handlers, or across a lost connection or
-//     an outage. A correction may repeat one.
+//   - A retained event has no order with other topics and handlers. Across a lost connection or an
+//     outage, its order needs once and keep, and ends with a notice. A correction may repeat one.
 //   - Across a publisher's connections, the order needs once and keep.
+//   - A backend's event has no order if it has failed, or was in flight when a fault took effect.
 //   - For an ordinary handler, the rule restarts after a lost connection or a node's outage, and
 //     for a retried event after a planned move.
 //
@@ -55,7 +61,8 @@
 // The bytes for a further subscription do not grow with a client's subscriptions.
 //
 // Every command succeeds. Exceptions: it is canceled, its client closes, a publication without once
-// is lost, a stream finds no callee, or a second join is refused (clause 9.6).
+// is lost, a stream finds no callee, a second join is refused (clause 9.6), or an outage hits a call
+// or a backend's publication.
 //
 // In the end, every handler gets new events, and members, retained values, syncs, streams and
 // outboxes are up to date. A user who has lost a connection may stay listed after leaving. Ordinary

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A publication is the object of a publish command.
@@ -53,6 +54,7 @@ type delivery struct {
 	publication        *publication
 	at                 moment
 	isPast, isRetained bool
+	delay              time.Duration // since the publish command
 }
 
 func (h *handler) isKept() bool { return h.option("keep") != false }
@@ -94,6 +96,7 @@ func (c *Checker) recordDelivery(h *handler, event Fields) {
 		at:          c.now,
 		isPast:      event["past"] == true,
 		isRetained:  event["retained"] == true,
+		delay:       c.clock - p.issuedTime,
 	}
 	followsLiveEvent := len(h.deliveries) > 0 && !h.deliveries[len(h.deliveries)-1].isPast
 	if d.isPast && (followsLiveEvent || len(h.deliveries) >= integer(h.option("last"))) {
@@ -207,6 +210,10 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 		return false
 	}
 
+	if a.client.isBackend() {
+		return a.succeeded && !slices.ContainsFunc(c.cuts, a.inFlight().overlaps)
+	}
+
 	// A retry of b takes another route, on which it can overtake a, like any later publication.
 	hasOneRoute := a.lastConnection == b.firstConnection && b.firstConnection == b.lastConnection
 	return hasOneRoute || (h.isKept() && a.isOnce())
@@ -237,7 +244,8 @@ func (c *Checker) reorderings(deliveries []delivery) (found []string) {
 }
 
 // isOutsideOrder reports whether one of two deliveries is a retained event that has no order with
-// the other. It has one within a handler's topic, unless a fault has come between them.
+// the other. It has one within a handler's topic. After a fault, that needs keep and once, and ends
+// with a notice.
 func (c *Checker) isOutsideOrder(first, second delivery) bool {
 	if !first.isRetained && !second.isRetained {
 		return false
@@ -245,7 +253,15 @@ func (c *Checker) isOutsideOrder(first, second delivery) bool {
 
 	h := second.handler
 	isSameValue := first.handler == h && first.publication.topic() == second.publication.topic()
-	return !isSameValue || !c.isUndisturbed(h.client, period{second.publication.issuedAt, second.at})
+	if !isSameValue {
+		return true
+	}
+
+	followsNotice := h.excusedUntil >= first.at
+	if h.isKept() && second.publication.isOnce() && !followsNotice {
+		return false
+	}
+	return !c.isUndisturbed(h.client, period{second.publication.issuedAt, second.at})
 }
 
 // fillsIncompletePast reports whether an ordinary handler gets a live event after a past that was

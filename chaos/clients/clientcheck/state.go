@@ -77,4 +77,7 @@ func (c *Checker) recordInvocation(registration *command, number int) {
 	if registration.option("resumable") == true && c.invocations[number] > 1 {
 		c.violate("%s runs the stream %d twice", registration.name, number)
 	}
+	if registration.fields["unretried"] == true && c.invocations[number] > 1 {
+		c.violate("%s runs the call %d twice", registration.name, number)
+	}
 }

@@ -17,7 +17,7 @@
 //
 // The files whose names start with "random" replace the scenario with a seeded generator. In each
 // run, an application uses the clients, and a line injects the faults of each client. Package
-// clientcheck evaluates the transcript.
+// clientcheck evaluates the transcript. Package deployment plays the same seeds on failing machines.
 //
 // The pages subscribe, cancel and unsubscribe all the time. The seed selects the features: kept and
 // ordinary handlers, patterns, last, retained events, once, presence, sync, streams, the outbox,

@@ -157,10 +157,8 @@ func (b *randomBatch) play(ctx context.Context) ([]RandomResult, error) {
 	err := b.stage.play(ctx)
 	b.announce(sceneEnds)
 	finished.Wait()
-	if longest := b.lag.longest(); longest > starvingLag {
-		for i := range results {
-			results[i].StarvedFor = longest
-		}
+	for i := range results {
+		results[i].StarvedFor = b.lag.starvedFor()
 	}
 	return results, errors.Join(err, context.Cause(ctx), systems.CheckRunning(b.stage.cluster))
 }

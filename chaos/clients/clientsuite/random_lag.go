@@ -45,6 +45,27 @@ func (m *lagMeter) watch(ctx context.Context, processes []*adapterProcess) {
 // fails its runs.
 func (m *lagMeter) longest() time.Duration { return time.Duration(m.longestLag.Load()) }
 
+// starvedFor returns the longest delay if that is long enough to cause problems, and otherwise 0.
+func (m *lagMeter) starvedFor() time.Duration {
+	if longest := m.longest(); longest > starvingLag {
+		return longest
+	}
+	return 0
+}
+
+// WatchLag measures the delays of this process and of some adapters until ctx ends. The function
+// that it returns has the value for [RandomResult.StarvedFor].
+func WatchLag(ctx context.Context, drivers ...*Driver) (starvedFor func() time.Duration) {
+	var processes []*adapterProcess
+	for _, d := range drivers {
+		processes = append(processes, d.process)
+	}
+
+	meter := new(lagMeter)
+	go meter.watch(ctx, processes)
+	return meter.starvedFor
+}
+
 // isBehind reports whether the current probe is overdue, but for less than the timeout.
 func (m *lagMeter) isBehind(timeout time.Duration) bool {
 	due := m.probeDue.Load()

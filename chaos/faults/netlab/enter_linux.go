@@ -51,6 +51,11 @@ func Able() error {
 // killed if the calling process dies. Canceling ctx requests a graceful
 // shutdown.
 func Enter(ctx context.Context, out, stderr io.Writer) (int, error) {
+	return EnterWith(ctx, os.Args[1:], out, stderr)
+}
+
+// EnterWith is like [Enter], but runs this program with other arguments.
+func EnterWith(ctx context.Context, args []string, out, stderr io.Writer) (int, error) {
 	if err := Able(); err != nil {
 		return 0, err
 	}
@@ -62,7 +67,7 @@ func Enter(ctx context.Context, out, stderr io.Writer) (int, error) {
 	// its thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	cmd := exec.CommandContext(ctx, self, os.Args[1:]...)
+	cmd := exec.CommandContext(ctx, self, args...)
 	cmd.Env = append(os.Environ(), insideVariable+"=1")
 	cmd.Stdout = out
 	cmd.Stderr = stderr

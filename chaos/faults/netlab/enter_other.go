@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -24,6 +25,9 @@ func Able() error { return errors.Join(ErrUnable, errors.New("network namespaces
 
 // Enter returns the error of [Able].
 func Enter(context.Context, io.Writer, io.Writer) (int, error) { return 0, Able() }
+
+// EnterWith returns the error of [Able].
+func EnterWith(context.Context, []string, io.Writer, io.Writer) (int, error) { return 0, Able() }
 
 // Interrupted returns a context that is canceled by Ctrl-C.
 func Interrupted() (context.Context, context.CancelFunc) {
@@ -62,3 +66,24 @@ func (*Network) Lose(_, _ []int) error { return Able() }
 
 // Mend returns the error of [Able].
 func (*Network) Mend() error { return Able() }
+
+// AddAddress returns the error of [Able].
+func (*Network) AddAddress(int) (string, error) { return "", Able() }
+
+// BridgeAddress returns "".
+func (*Network) BridgeAddress() string { return "" }
+
+// Command returns the command as it is.
+func (*Network) Command(_ int, command ...string) []string { return command }
+
+// Dial returns the error of [Able].
+func (*Network) Dial(context.Context, int, string) (net.Conn, error) { return nil, Able() }
+
+// Plug returns the error of [Able].
+func (*Network) Plug(int) error { return Able() }
+
+// Unplug returns the error of [Able].
+func (*Network) Unplug(int) error { return Able() }
+
+// Narrow returns the error of [Able].
+func (*Network) Narrow(int, int) error { return Able() }
