@@ -212,6 +212,7 @@
 //   - A replay may swap events that are a further 1 ms and one transit apart if a source has
 //     stopped (invariant 7).
 //   - Without x_barrier, the first events may have been published just before the subscription.
+//     Beside a silent source, they can be older if no page has moved the start yet (silent.go).
 //   - A subscription that is not kept drops retries only within its session, also if it becomes
 //     kept later. It skips a late retained event after a newer retained one, and with x_newest any
 //     late event after a newer one.

@@ -29,6 +29,7 @@ type sourceFeed struct {
 	wire.Source
 	node              *sourceNode
 	receivedUpTo      uint64 // the highest publication number that has arrived from the source
+	advancedAt        int64  // when receivedUpTo last changed
 	sourceHasShutDown bool   // the source has shut down gracefully, and receivedUpTo is final
 	liveInterruptions uint32 // how often live delivery has ended because frames were lost
 	frameLosses       uint32 // the same, without the end of a source that has shut down
@@ -253,6 +254,7 @@ func (s *Store) advanceFeed(f *sourceFeed, to uint64, sealed bool) {
 
 	if to > f.receivedUpTo {
 		f.receivedUpTo = to
+		f.advancedAt = s.now
 		s.sessionReaders.feedAdvancedAt = s.now
 	}
 

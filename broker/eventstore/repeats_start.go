@@ -73,6 +73,8 @@ func (r *SessionReader) RecordPastRead(now int64, id uint64) {
 	}
 
 	r.store.now = now
+	r.undoSilentStarts(id)
+
 	sub := &r.subscriptions[i]
 	isInPosition := sub.isStartListed || (r.starts.isEarliestListed && !sub.isEarly)
 	r.starts.pastReaderAt = laterOf(r.starts.pastReaderAt, sub.startedAt)
