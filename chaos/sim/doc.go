@@ -113,6 +113,9 @@
 // flapping partition, in which a side may die (minority.go). They must lose no acknowledged event,
 // keep calling each other, and never show as gone after a move (check_minority.go).
 //
+// HTTP backends ask the nodes for a majority before each publication, and their events must stay in
+// order across brief and flapping partitions (backends.go).
+//
 // Subscribers of other libraries that miss events in a partition or behind a stalled peer
 // must be closed afterwards, and all others must stay (lost_events.go).
 //
@@ -176,6 +179,8 @@
 //   - Minorities. A side on which a moved user has no session may see it as gone, and publish its
 //     testament for all sides. While a split flaps or nodes die in it, calls may fail until 12 s
 //     after its end. If a whole side restarts, events may be lost.
+//   - HTTP backends. An event may follow newer ones if it was in flight when a partition began, or
+//     if all nodes have declined it.
 //   - Responses. The rule is not checked for 10 s after a fault, or if a node has counted a
 //     timeout during the scene. No node may count one in a run with no fault or one at a time,
 //     apart from held packets, large events and slow starts.

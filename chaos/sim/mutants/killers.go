@@ -32,6 +32,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"alive and failed are swapped":                                                 {5, "--swarm --with clients"},
 	"an expired event leaves no tombstone":                                         {91, "--swarm --duration 100s --with expiry"},
 	"an unreachable node is never reported":                                        {31, "--swarm"},
+	"backends: a node accepts a publication without a ping":                        {1, "--swarm --calm --with backends"},
 	"callees are not interrupted after a timeout":                                  {1, "--calm"},
 	"callees are not interrupted when the caller leaves":                           {33, "--swarm --calm --with clients"},
 	"callers wait for a callee that has left":                                      {1, "--swarm --with clients"},

@@ -14,4 +14,4 @@ type mutant struct {
 // mutants lists the known bugs. A test checks that each can still be planted.
 var mutants = slices.Concat(routingMutants, deliveryMutants, operationMutants, listMutants, causalityMutants,
 	replayMutants, roomMutants, historyOrderMutants, orphanMutants, valueMutants, lostEventMutants, loneCommitMutants,
-	minorityMutants, repeatMutants)
+	minorityMutants, backendMutants, repeatMutants)

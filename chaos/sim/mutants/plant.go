@@ -72,6 +72,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --calm --with orphans", 200}}
 	case "minority":
 		return []runSeries{{"--swarm --calm --with minority", 400}}
+	case "backends":
+		return []runSeries{{"--swarm --calm --with backends", 50}}
 	case "lost-events":
 		return []runSeries{{"--swarm --calm --with lost-events", 200}}
 	case "lone-commits":
