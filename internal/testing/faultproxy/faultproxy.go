@@ -60,11 +60,18 @@ func New(identify func(io.Reader) (string, error)) *Network {
 // Add starts a proxy that forwards the connections of a listener to the named party, at the address
 // target.
 func (n *Network) Add(listener net.Listener, name, target string) {
+	n.Route(name, target)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.listeners = append(n.listeners, listener)
+	n.running.Go(func() { task.Serve(listener, func(near net.Conn) { n.serve(near, name) }) })
+}
+
+// Route changes a party's address.
+func (n *Network) Route(name, target string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.targets[name] = target
-	n.listeners = append(n.listeners, listener)
-	n.running.Go(func() { task.Serve(listener, func(near net.Conn) { n.serve(near, name) }) })
 }
 
 // Stall holds back the data on some paths, and the end of their connections. Both arrive after
