@@ -54,7 +54,8 @@ type cluster struct {
 	network *netlab.Network
 
 	password, tokenSecret, adminToken string
-	proxyAddresses                    []string // nginx chooses a backend's node by these
+	zones                             map[int]string // by node; nil for none
+	proxyAddresses                    []string       // nginx chooses a backend's node by these
 
 	mu             sync.Mutex
 	nodes          []*child.Process
@@ -175,7 +176,12 @@ func awaitListener(ctx context.Context, address string) error {
 
 func (c *cluster) startNode(node int) error {
 	name := fmt.Sprint("n", node+1)
-	process, err := c.start(name, c.network.Command(node, c.router, "serve", "--config", c.file(name+".yaml"))...)
+	command := []string{c.router, "serve", "--config", c.file(name + ".yaml")}
+	if zone := c.zones[node]; zone != "" {
+		command = append(command, "--zone", zone)
+	}
+
+	process, err := c.start(name, c.network.Command(node, command...)...)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -26,7 +26,7 @@
 //
 // The first room also has the scene's extras (extras.go), such as 2,000 devices. Pages log in with
 // tokens from the runner, which counts the requests. The only change to the files of init is a role
-// with deny rules, in one scene.
+// with deny rules, in one scene, whose nodes also get zones.
 //
 // # Guests
 //

@@ -61,7 +61,7 @@ var scenes = []scene{
 		extras: []func(*room){addDevices},
 	},
 	{
-		name: sceneSplit, nodes: 5, prepare: (*stage).addRestrictedRole, steps: (*stage).split,
+		name: sceneSplit, nodes: 5, prepare: (*stage).prepareSplit, steps: (*stage).split,
 		notices: noticesOfAPartition, extras: []func(*room){addJobs, addScanner},
 	},
 	{name: "rolling restart", steps: (*stage).restartAll, notices: noticesOfAPartition},
@@ -104,8 +104,16 @@ const restrictedRole = `  restricted:
     - {uri: kleeblatt.session.renew, allow: call}
 `
 
-func (s *stage) addRestrictedRole() error {
+// prepareSplit adds the role with deny rules. Its zones make the smaller side hold the victim's
+// copies, so that it acknowledges events at once which only a repeat can save.
+func (s *stage) prepareSplit() error {
 	s.hasRestrictedRole = true
+
+	s.cluster.zones = map[int]string{}
+	for _, node := range s.order {
+		s.cluster.zones[node] = "a"
+	}
+	s.cluster.zones[s.order[1]] = "b"
 
 	user := "  - {authid: restricted, role: restricted, ticket: {file: secrets/backend.password}}\n"
 	return errors.Join(s.cluster.addToConfig("roles", restrictedRole), s.cluster.addToConfig("users", user))
