@@ -65,6 +65,10 @@
 // x_stored_value they skip every live event that is older than their value, so the check also
 // covers a stored event that they may have skipped (retained_skipped.go).
 //
+// A retry can have a higher version than its publisher's later values, if its node has missed them.
+// The follower's worker lowers that version if it has sent such a value (retained_retries.go), and
+// a client that has come from another node recognizes the ids that it has had.
+//
 // Fault model: publications may race, clients may reconnect, and nodes may crash or be partitioned.
 // A follower ends with the stored value, except in these cases:
 //

@@ -116,7 +116,7 @@ func (b *Broker) versionOf(slot uint32, f *wire.Frame, o *codec.Options) uint64 
 	e := b.core.Sessions.BySlot[slot].Realm.Retained().Of(wamp.UnsafeString(f.URI)).Latest()
 	mayFollow := e != nil && e.Publisher != f.From.Session && e.Filter.Has == 0 && f.Filter.Has == 0
 	if mayFollow && b.eventRecovery.store.FollowsInSequence(e.ID, &f.Once) {
-		return min(version, e.Clock-1)
+		return min(version, route.PreviousVersion(e.Clock))
 	}
 	return version
 }
@@ -128,11 +128,11 @@ const maxRepeatMillis = 3_600_000
 // original's. The estimate is inexact, so it is raised above the publisher's earlier values.
 func (b *Broker) versionOfRepeat(slot uint32, f *wire.Frame, estimate uint64) uint64 {
 	p := b.eventRecovery.onceSequencesBySlot.get(slot)
-	version := max(estimate, p.lastRepeatVersion+1)
+	version := max(estimate, route.FollowingVersion(p.lastRepeatVersion))
 
 	e := b.core.Sessions.BySlot[slot].Realm.Retained().Get(wamp.UnsafeString(f.URI), &f.Filter)
 	if earlier, ok := b.eventRecovery.store.PredecessorsOf(&f.Once); ok && e != nil && earlier.Contains(e.ID) {
-		version = max(version, e.Clock+1)
+		version = max(version, route.FollowingVersion(e.Clock))
 	}
 
 	p.lastRepeatVersion = version

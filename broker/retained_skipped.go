@@ -13,7 +13,8 @@ import (
 //
 //   - The higher value was lost with its node, or was a retry that the tables have ignored.
 //   - The follower has the higher value from an earlier session or check (missingValues).
-//   - The tables have stored the event with another version than that of the live one.
+//   - The tables have stored the event with another version than that of the live one, which the
+//     worker may have lowered (retained_retries.go).
 //
 // A client that has not skipped the event discards the correction, and takes only its version.
 
@@ -58,11 +59,11 @@ func (v *retainedValues) mayHaveSkipped(x *comparison) bool {
 // versionDetails returns the details _ver and _original of a retained publication. A testament can
 // follow its session's last value before the table has that, and must not appear to be older.
 func (v *retainedValues) versionDetails(realm *route.Realm, f *wire.Frame) (version, original uint64) {
-	var highest uint64
-	if f.Kind == wire.PublishTestament {
+	version = v.versionForFollowers(realm, f)
+	if version == 0 && f.Kind == wire.PublishTestament {
 		if t := v.checks[topicKey{realm, wamp.UnsafeString(f.URI)}]; t != nil {
-			highest = t.highest.version
+			version = t.highest.version
 		}
 	}
-	return realm.VersionDetails(f, highest)
+	return realm.VersionDetails(f, version)
 }

@@ -29,6 +29,12 @@ func VersionBefore(version, millis uint64) uint64 {
 	return version - min(millis<<HybridClockCounterBits, version/2)
 }
 
+// PreviousVersion returns a version just below the given one, which clients can tell from it.
+func PreviousVersion(version uint64) uint64 { return version - min(1<<versionStepBits, version/2) }
+
+// FollowingVersion returns a version just above the given one, which clients can tell from it.
+func FollowingVersion(version uint64) uint64 { return version + 1<<versionStepBits }
+
 // ParseRetainedEvent decodes the publication of a stored event into f, with its version.
 func ParseRetainedEvent(f *wire.Frame, e *topics.RetainedEvent) error {
 	err := f.Parse(wamp.UnsafeBytes(e.Body))
@@ -37,15 +43,13 @@ func ParseRetainedEvent(f *wire.Frame, e *topics.RetainedEvent) error {
 }
 
 // VersionDetails returns the details wamp.DetailVersion and wamp.DetailOriginal of a retained
-// publication. original is 0 if the event does not have that detail. A testament has the version of
-// the stored event, but at least testamentVersion.
-func (r *Realm) VersionDetails(f *wire.Frame, testamentVersion uint64) (version, original uint64) {
+// publication with the given version. original is 0 if the event does not have that detail. A
+// testament has at least the version of the stored event.
+func (r *Realm) VersionDetails(f *wire.Frame, version uint64) (detail, original uint64) {
 	switch {
 	case f.Flags&wire.FlagVersioned != 0:
-		version = f.Version
 		original = f.OriginalID
 	case f.Kind == wire.PublishTestament:
-		version = testamentVersion
 		if e := r.Retained().Of(wamp.UnsafeString(f.URI)).Latest(); e != nil {
 			version = max(version, e.Clock)
 		}

@@ -27,6 +27,12 @@ func (w expiryWorld) openPage(node int, realm string) *followingPage {
 }
 
 func (p *followingPage) connect(node int, realm string) {
+	p.join(node, realm)
+	p.Send([]byte(`[32,1,{"get_retained":true,"x_corrections":true,"match":"prefix"},"t."]`))
+	p.world.Advance(time.Second)
+}
+
+func (p *followingPage) join(node int, realm string) {
 	w := p.world
 	w.Join(node, realm).Leave() // makes the world collect the messages of the node's clients
 	loop := w.Nodes[node].Loops[1]
@@ -34,8 +40,6 @@ func (p *followingPage) connect(node int, realm string) {
 	w.Clients[loop][p.Conn] = p.Tenant
 
 	p.Must("[2,", `[1,%q,{"roles":{"publisher":{},"subscriber":{"features":{"x_stored_value":true}}}}]`, realm)
-	p.Send([]byte(`[32,1,{"get_retained":true,"x_corrections":true,"match":"prefix"},"t."]`))
-	w.Advance(time.Second)
 }
 
 func (p *followingPage) reportMissing(topic string) {

@@ -22,9 +22,9 @@ func (p *followingPage) expectShown(want string) {
 		}
 
 		details := m[3].(map[string]any)
-		version := details["_ver"].(float64)
+		version, isValue := details["_ver"].(float64)
 		isCorrection := details["x_correction"] == true || details["_original"] != nil
-		if version < p.versions["t.1"] && !isCorrection {
+		if !isValue || (version < p.versions["t.1"] && !isCorrection) {
 			continue
 		}
 
