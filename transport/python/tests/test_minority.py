@@ -97,6 +97,8 @@ async def move(session, node):
 
 
 async def repeats_after_move(session, first, second):
+    # A client that has forgotten publications postpones its move.
+    session._settings.timings.stay = 0.01
     await move(session, first)
     await session.flush()
     return [message[4][0] for message in second.heard(PUBLISH)]
