@@ -13,7 +13,8 @@ type recentMap[K comparable, V any] struct {
 func (m *recentMap[K, V]) isEmpty() bool { return m.current == nil && m.previous == nil }
 
 func (m *recentMap[K, V]) get(k K) (v V, ok bool) {
-	if v, ok = m.current[k]; !ok {
+	v, ok = m.current[k]
+	if !ok {
 		v, ok = m.previous[k]
 	}
 	return v, ok
