@@ -2,6 +2,7 @@ package deployment
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -192,6 +193,11 @@ func (p *performance) finish(starvedFor time.Duration) (BatchResult, error) {
 	s := p.stage
 	result := BatchResult{Outcomes: clientcheck.Outcomes{}}
 	crashes := s.cluster.crashes()
+
+	// Without its guests, a baseline would look better than it is.
+	if err := errors.Join(s.adapters[jsGuests].Exited(), s.adapters[pythonGuests].Exited()); err != nil {
+		return result, err
+	}
 
 	addMemory := func(name string, bytes uint64) { result.Outcomes.Add("process: "+name, PeakMemory, int(bytes>>20)) }
 	addMemory("node", s.cluster.measureNodes())

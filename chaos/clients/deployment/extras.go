@@ -17,7 +17,7 @@ const (
 	// deviceLogins is the number of devices that log in at the same time.
 	deviceLogins = 25
 
-	recipientCount = 1000
+	recipientCount = 3000
 	notifierPause  = 10 * time.Millisecond
 
 	jobPause = 20 * time.Millisecond

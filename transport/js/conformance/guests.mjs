@@ -20,7 +20,16 @@ const reconnectDelay = 500;
 const clients = new Map();
 
 // The WebSocket of Node.js 22 reports no close after a refused connection, so autobahn would not retry.
-globalThis.WebSocket = require("ws");
+// That of ws reports it, but also needs a listener for the error.
+globalThis.WebSocket = /** @type {any} */ (
+  class extends require("ws") {
+    /** @param {string} url @param {string[]} protocols */
+    constructor(url, protocols) {
+      super(url, protocols);
+      this.on("error", () => {});
+    }
+  }
+);
 
 // autobahn warns on standard output, which belongs to the protocol.
 console.log = console.error;
