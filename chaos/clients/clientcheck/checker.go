@@ -92,6 +92,7 @@ type Checker struct {
 	firstNodeFault moment
 	outages        []period
 	cuts           []period // in which a fault took effect
+	lacksMajority  bool
 	faultsEndedAt  moment
 
 	violations []string
@@ -360,6 +361,10 @@ func (c *Checker) CutBegan() { c.cuts = append(c.cuts, period{c.tick(), never}) 
 
 // CutEnded records that the fault has taken effect.
 func (c *Checker) CutEnded() { c.cuts[len(c.cuts)-1].to = c.tick() }
+
+// MajorityLost records that no side of the current partition has half of the nodes. All of them
+// then decline a backend, which may therefore publish on both sides.
+func (c *Checker) MajorityLost() { c.lacksMajority = true }
 
 // OutageEnded records that all nodes reach each other again.
 func (c *Checker) OutageEnded() { c.outages[len(c.outages)-1].to = c.tick() }

@@ -137,6 +137,8 @@ func playLine(t *testing.T, c *Checker, line string) {
 	case "inject":
 		c.CutBegan()
 		c.CutEnded()
+	case "shatter":
+		c.MajorityLost()
 	case "mend":
 		c.OutageEnded()
 	case "at":

@@ -32,7 +32,8 @@
 //   - A retained event has no order with other topics and handlers. Across a lost connection or an
 //     outage, its order needs once and keep, and ends with a notice. A correction may repeat one.
 //   - Across a publisher's connections, the order needs once and keep.
-//   - A backend's event has no order if it has failed, or was in flight when a fault took effect.
+//   - A backend's event has no order if it has failed, or was in flight when a fault took effect,
+//     or during a partition in which no side kept a majority.
 //   - For an ordinary handler, the rule restarts after a lost connection or a node's outage, and
 //     for a retried event after a planned move.
 //

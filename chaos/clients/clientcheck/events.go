@@ -211,7 +211,8 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 	}
 
 	if a.client.isBackend() {
-		return a.succeeded && !slices.ContainsFunc(c.cuts, a.inFlight().overlaps)
+		mayChangeSides := c.lacksMajority && slices.ContainsFunc(c.outages, a.inFlight().overlaps)
+		return a.succeeded && !mayChangeSides && !slices.ContainsFunc(c.cuts, a.inFlight().overlaps)
 	}
 
 	// A retry of b takes another route, on which it can overtake a, like any later publication.

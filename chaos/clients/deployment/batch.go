@@ -156,6 +156,9 @@ func (p *performance) stepBegins(s step) {
 		if s.isFault {
 			r.checker.CutBegan()
 		}
+		if s.endsMajority {
+			r.checker.MajorityLost()
+		}
 		if beginsScene {
 			r.onSceneBegins()
 		}

@@ -30,6 +30,8 @@ type step struct {
 	do      func(context.Context) error
 	isFault bool // it begins or worsens an outage
 	pause   time.Duration
+
+	endsMajority bool // no side of the partition has half of the nodes afterwards
 }
 
 // The notices follow the table of faults in docs/build/recovery.md. The adapter reports the end of
@@ -259,8 +261,11 @@ func (s *stage) takeSiteAway() []step {
 // overlap kills a node on either side of a partition.
 func (s *stage) overlap() []step {
 	killed := s.order[1+s.random.IntN(2)]
+	kill := s.kill(killed, s.seconds(0, 4))
+	kill.endsMajority = killed == s.order[2]
+
 	return []step{
-		s.cutOff(s.seconds(1, 8), s.order[:2]...), s.kill(killed, s.seconds(0, 4)), s.start(killed),
+		s.cutOff(s.seconds(1, 8), s.order[:2]...), kill, s.start(killed),
 		s.suspendSite(s.seconds(4, 12)), s.mend(),
 	}
 }
