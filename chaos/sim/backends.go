@@ -18,7 +18,8 @@ import (
 //   - During a split, a side with less than half of the nodes declines from the first request on.
 //     Any other side accepts during the first split.
 //   - Each subscriber gets each event once and in order. An event may be late only if it was in
-//     flight when a split began, or if all nodes have declined it.
+//     flight when a split began. One that all nodes have declined has no order, because it goes to
+//     the backend's own node, wherever the others have gone.
 
 const (
 	ruleBackends = "a backend leaves a cut-off node"
@@ -287,7 +288,9 @@ func (s *backendScene) checkEvents(at *site, subscriber *jsonClient, b *httpBack
 
 		countIf(&s.counters.BackendEventsLate, number < newest)
 		hasArrived[number] = true
-		newest = max(newest, number)
+		if !b.events[number].wasDeclinedByAll {
+			newest = max(newest, number)
+		}
 	}
 
 	if len(hasArrived) != len(b.events) {
