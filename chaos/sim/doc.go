@@ -179,8 +179,8 @@
 //   - Minorities. A side on which a moved user has no session may see it as gone, and publish its
 //     testament for all sides. While a split flaps or nodes die in it, calls may fail until 12 s
 //     after its end. If a whole side restarts, events may be lost.
-//   - HTTP backends. An event may follow newer ones if it was in flight when a partition began, or
-//     if all nodes have declined it.
+//   - HTTP backends. An event may follow newer ones if it was in flight when a partition began. One
+//     that all nodes have declined has no order.
 //   - Responses. The rule is not checked for 10 s after a fault, or if a node has counted a
 //     timeout during the scene. No node may count one in a run with no fault or one at a time,
 //     apart from held packets, large events and slow starts.
