@@ -14,7 +14,7 @@ import (
 const (
 	ruleNoOutdatedRepeat = "no repeat precedes its subscription"
 
-	optionRepeatAge = "_age"
+	optionRepeatAge = "x_age" // the router passes options with this prefix on to subscribers
 	// repeatAgeTolerance covers the nodes' allowance for rounding and for the publisher's clock.
 	repeatAgeTolerance = int64(100 * time.Millisecond)
 	// startLossPerResume is how much earlier a subscription may appear after each resume.
