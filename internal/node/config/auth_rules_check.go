@@ -30,9 +30,12 @@ func (r *yamlReader) checkRules(role *Role, at location, list *ast.SequenceNode,
 
 	for i, rule := range role.Rules {
 		if rule.Match == wamp.Exact && rule.Deny.Has(auth.Call) && auth.IsExemptFromRules(auth.Call, rule.URI) {
-			r.parser.addWarning(r.locationOf(list.Values[i]),
+			r.parser.addWarning(
+				r.locationOf(list.Values[i]),
 				"role %s: the exact rule %s has no effect on call, because no rule applies to that procedure: remove it",
-				escapeForError(role.Name), quoteForError(rule.URI))
+				escapeForError(role.Name),
+				quoteForError(rule.URI),
+			)
 		}
 	}
 
