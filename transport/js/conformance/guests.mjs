@@ -8,9 +8,9 @@ import {pathToFileURL} from "node:url";
 
 /** @typedef {Record<string, any>} Command */
 
-const require = createRequire(`${process.env.KLEEBLATT_NODE_MODULES}/`);
-const autobahn = require("autobahn");
-const {EventSource} = require("eventsource");
+const load = createRequire(`${process.env.KLEEBLATT_NODE_MODULES}/`);
+const autobahn = load("autobahn");
+const {EventSource} = load("eventsource");
 const {createBackend} = await import(pathToFileURL(`${process.argv[2]}/transport/js/kleeblatt-server.js`).href);
 
 const requestTimeout = 10_000;
@@ -22,7 +22,7 @@ const clients = new Map();
 // The WebSocket of Node.js 22 reports no close after a refused connection, so autobahn would not retry.
 // That of ws reports it, but also needs a listener for the error.
 globalThis.WebSocket = /** @type {any} */ (
-  class extends require("ws") {
+  class extends load("ws") {
     /** @param {string} url @param {string[]} protocols */
     constructor(url, protocols) {
       super(url, protocols);
