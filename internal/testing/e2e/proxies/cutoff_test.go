@@ -55,6 +55,49 @@ func TestNginxStaysIfAllNodesAreCutOff(t *testing.T) {
 	}
 }
 
+// Each frozen node costs a second, and a backend library gives up after five.
+func TestNginxLimitsItsSearchAmongFrozenNodes(t *testing.T) {
+	const nodeCount, maxChecks = 7, 3
+	e2e.NeedProcesses(t)
+	t.Parallel()
+
+	var fakes []*fakeNode
+	var nodes []*e2e.Node
+	for range nodeCount {
+		fake := startFakeNode(t)
+		fakes = append(fakes, fake)
+		nodes = append(nodes, fake.Node)
+	}
+
+	// The manual's file lists three nodes.
+	third := "server " + nodes[2].Client + ";"
+	servers := third
+	for _, n := range nodes[3:] {
+		servers += " server " + n.Client + ";"
+	}
+
+	p := nginxWith(t, strings.ReplaceAll(e2e.NginxConfig(t, nodes), third, servers))
+	p.ask("POST", "/publish", "before")
+	used := fakes[slices.IndexFunc(fakes, func(n *fakeNode) bool { return len(n.received()) > 0 })]
+
+	for _, n := range fakes {
+		n.isCutOff.Store(n == used)
+		n.isFrozen.Store(n != used)
+	}
+	p.ask("POST", "/publish", "during")
+
+	var checks int64
+	for _, n := range fakes {
+		checks += n.frozenChecks.Load()
+	}
+	if checks > maxChecks {
+		t.Errorf("nginx has waited for %d frozen nodes, want at most %d", checks, maxChecks)
+	}
+	if got := used.received(); !slices.Contains(got, "during") {
+		t.Errorf("the last node has received %q, want the second publication too", got)
+	}
+}
+
 func TestNginxSendsCallsButNoNewStreamsToACutOffNode(t *testing.T) {
 	const streams = 12
 	p, used, other := startNginxWithFakes(t)

@@ -30,6 +30,7 @@ type fakeNode struct {
 	freezesAtNextPost atomic.Bool
 	isCutOff          atomic.Bool
 	streamCount       atomic.Int64
+	frozenChecks      atomic.Int64 // the checks for a majority that it has left unanswered
 
 	mu     sync.Mutex
 	bodies []string
@@ -41,6 +42,9 @@ func startFakeNode(t *testing.T) *fakeNode {
 		if n.isCutOff.Load() && r.URL.Query().Has("majority") {
 			w.WriteHeader(http.StatusForbidden)
 			return
+		}
+		if n.isFrozen.Load() && r.URL.Query().Has("majority") {
+			n.frozenChecks.Add(1)
 		}
 		if r.URL.Path == "/subscribe" {
 			n.streamCount.Add(1)
