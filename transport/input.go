@@ -85,7 +85,7 @@ func (l *loop) handleEmptyRead(c *conn, again bool, err error) {
 }
 
 func (l *loop) recordRead(c *conn, n int) {
-	l.handlerNow = Nanotime()
+	l.UpdateNow()
 	c.lastReadTick = tickOf(l.now)
 	c.flags &^= flagPingOutstanding
 	l.counters.bytesIn += uint64(n)

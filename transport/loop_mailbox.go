@@ -131,6 +131,10 @@ func (l *loop) Wake() {
 
 func (l *loop) runCommands() {
 	items := l.inbox.takeAll()
+	if len(items) > 0 {
+		l.UpdateNow()
+	}
+
 	for i := range items {
 		l.runCommand(&items[i])
 		l.deliverNotifications()

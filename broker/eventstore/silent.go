@@ -6,7 +6,8 @@ package eventstore
 // events from before the subscription, long after newer ones.
 //
 // The first pages of such a source therefore move the start past the records that are older than
-// the subscription. A record never appears older than it is, because its age omits the transit.
+// the subscription. A record never appears older than it is, because its age omits the transit,
+// and no input has a time from before its arrival (transport.Loop.Now).
 // The result is an ordinary entry of skipUpTo, which positions carry.
 //
 // This applies only while the subscription has had no event of the source. Otherwise, skipping the

@@ -235,3 +235,6 @@ func (l *Loop) Dial(_, address string, tag uint64, _ time.Duration) {
 	l.Later(func() { l.Handler.Opened(ours.ID, &transport.Info{Framing: transport.Link, Tag: tag}) })
 	to.Later(func() { to.Handler.Opened(theirs.ID, &transport.Info{Framing: transport.Link}) })
 }
+
+// UpdateNow does nothing, because Now follows the virtual clock.
+func (l *Loop) UpdateNow() {}
