@@ -296,6 +296,12 @@ func (b *Broker) withdrawInterest(k session.ProposalKey) {
 // OnUnsubscribe removes a subscription that the session itself holds (SUB-05, P16).
 func (b *Broker) OnUnsubscribe(slot uint32, m *codec.Message) {
 	b.tailUnsubscribe(slot, m.ID, "by the client", "")
+
+	// The kept subscriptions of a client share one order, in which no event comes twice.
+	if !b.isKept(slot, m.ID) {
+		b.testaments.copies.forgetDeliveries(sessionSubscription{b.core.Sessions.BySlot[slot].ID, m.ID})
+	}
+
 	wasLastSubscriber, removed := b.removeSubscriber(slot, m.ID)
 	isPing := !removed && b.core.Sessions.IsPing(slot, m.ID)
 	if isPing {

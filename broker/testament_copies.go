@@ -27,7 +27,11 @@ type testamentCopies struct {
 	byID       recent.Map[uint64, knownTestament]
 	deliveries recent.Map[deliveryWord, uint64]
 	lastSerial uint64
+	// generations counts how often a session has ended a subscription, whose id a later one shares.
+	generations recent.Map[sessionSubscription, uint64]
 }
+
+type sessionSubscription struct{ session, subscription uint64 }
 
 type knownTestament struct {
 	serial      uint64
@@ -38,7 +42,10 @@ type knownTestament struct {
 
 // deliveryWord identifies the bits of one subscription for testamentsPerWord consecutive
 // testaments.
-type deliveryWord struct{ session, subscription, index uint64 }
+type deliveryWord struct {
+	sessionSubscription
+	generation, index uint64
+}
 
 func isInSameRound(at, now int64) bool { return at != 0 && now-at < testamentRoundTime }
 
@@ -99,7 +106,7 @@ func (t *testaments) admit(slot uint32, subscription uint64, f *wire.Frame) bool
 		c.byID.Put(f.ID, known)
 	}
 
-	key, bit := known.deliveryBit(t.slots.BySlot[slot].ID, subscription)
+	key, bit := c.deliveryBit(known, sessionSubscription{t.slots.BySlot[slot].ID, subscription})
 	word := c.deliveries.Get(key)
 	c.deliveries.Put(key, word|bit)
 	return word&bit == 0
@@ -112,10 +119,18 @@ func (t *testaments) isPrematureFor(slot uint32, f *wire.Frame) bool {
 }
 
 func (c *testamentCopies) wasDelivered(session, subscription, id uint64) bool {
-	key, bit := c.byID.Get(id).deliveryBit(session, subscription)
+	key, bit := c.deliveryBit(c.byID.Get(id), sessionSubscription{session, subscription})
 	return c.deliveries.Get(key)&bit != 0
 }
 
-func (t knownTestament) deliveryBit(session, subscription uint64) (key deliveryWord, bit uint64) {
-	return deliveryWord{session, subscription, t.serial / testamentsPerWord}, 1 << (t.serial % testamentsPerWord)
+func (c *testamentCopies) deliveryBit(t knownTestament, to sessionSubscription) (key deliveryWord, bit uint64) {
+	return deliveryWord{to, c.generations.Get(to), t.serial / testamentsPerWord}, 1 << (t.serial % testamentsPerWord)
+}
+
+// forgetDeliveries lets a session's next subscription with this id get the testaments that the
+// ended one has had. Those may have been premature, and the new handler has not seen them.
+func (c *testamentCopies) forgetDeliveries(to sessionSubscription) {
+	if c.lastSerial != 0 {
+		c.generations.Put(to, c.generations.Get(to)+1)
+	}
 }
