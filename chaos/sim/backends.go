@@ -38,11 +38,16 @@ type backendScene struct {
 	sides    [][]*site
 	splits   []backendSplit
 	backends []*httpBackend
+	// subscribers has one for each site.
+	subscribers []*jsonClient
 
 	isHealthy, isStopped bool
 }
 
-type backendSplit struct{ beganAt, endsAt int64 }
+type backendSplit struct {
+	beganAt, endsAt int64
+	eventsBefore    []int // how many events each subscriber had when it began
+}
 
 // httpBackend awaits the response to each publication.
 type httpBackend struct {
@@ -109,11 +114,10 @@ func (s *backendScene) play() {
 	}
 	w.advanceRandomTime(5*time.Second, 6*time.Second)
 
-	var subscribers []*jsonClient
 	for _, x := range w.sites {
 		c := w.connectJSON(x, "realm1")
 		c.request(ignoreResponse, wamp.Subscribe, `{},%q`, backendTopic)
-		subscribers = append(subscribers, c)
+		s.subscribers = append(s.subscribers, c)
 		s.addBackend(x)
 	}
 	w.advanceRandomTime(2*time.Second, 2*time.Second)
@@ -135,7 +139,7 @@ func (s *backendScene) play() {
 	s.isStopped = true
 	w.advanceRandomTime(time.Second, time.Second)
 
-	for i, c := range subscribers {
+	for i, c := range s.subscribers {
 		for _, b := range s.backends {
 			s.checkEvents(w.sites[i], c, b)
 		}
@@ -165,7 +169,12 @@ func (s *backendScene) split() {
 	const maxStagger = 500 * time.Millisecond
 	w := s.world
 	d := w.randomDuration(500*time.Millisecond, pickRandom(w.random, []time.Duration{2 * time.Second, 6 * time.Second}))
-	s.splits = append(s.splits, backendSplit{w.now, w.now + int64(d)})
+
+	split := backendSplit{beganAt: w.now, endsAt: w.now + int64(d)}
+	for _, c := range s.subscribers {
+		split.eventsBefore = append(split.eventsBefore, len(c.events))
+	}
+	s.splits = append(s.splits, split)
 	w.logf("fault: split for %v, with the smallest side %s", d, joinSiteNames(s.sides[0]))
 
 	for i, side := range s.sides {
@@ -207,6 +216,7 @@ func (s *backendScene) publish(b *httpBackend, at *site, e *backendEvent) {
 	countIf(&s.counters.BackendEventsElsewhere, at != b.sites[0])
 	number := len(b.events)
 	b.events = append(b.events, e)
+	s.world.logf("the backend of %s publishes event %d through %s", b.sites[0].name, number, at.name)
 
 	b.sessions[at].request(func(reply []any) {
 		if reply[0] != float64(wamp.Published) {
@@ -261,10 +271,13 @@ func (s *backendScene) checkResult(at *site, beganAt int64, isConfirmed bool) {
 	}
 }
 
-// mayBeLate reports whether an event may arrive after newer ones.
-func (s *backendScene) mayBeLate(e *backendEvent) bool {
+// mayBeLate reports whether an event may arrive after newer ones. arrival is its index among the
+// events of the subscriber at a site. The links return one by one, so an acknowledged event can
+// still be on its way to that site when the next split begins.
+func (s *backendScene) mayBeLate(e *backendEvent, at *site, arrival int) bool {
 	return e.wasDeclinedByAll || slices.ContainsFunc(s.splits, func(x backendSplit) bool {
-		return e.checkedAt <= x.beganAt+backendTransitTime && e.ackedAt >= x.beganAt
+		wasInFlight := e.ackedAt >= x.beganAt || arrival >= x.eventsBefore[at.index]
+		return e.checkedAt <= x.beganAt+backendTransitTime && wasInFlight
 	})
 }
 
@@ -274,7 +287,7 @@ func (s *backendScene) checkEvents(at *site, subscriber *jsonClient, b *httpBack
 	hasArrived := map[int]bool{}
 	newest := -1
 
-	for _, event := range subscriber.events {
+	for arrival, event := range subscriber.events {
 		args := event[4].([]any)
 		number := int(args[1].(float64))
 		switch {
@@ -282,7 +295,7 @@ func (s *backendScene) checkEvents(at *site, subscriber *jsonClient, b *httpBack
 			continue
 		case hasArrived[number]:
 			w.reportViolation("%s event %d twice", description, number)
-		case number < newest && !s.mayBeLate(b.events[number]):
+		case number < newest && !s.mayBeLate(b.events[number], at, arrival):
 			w.reportViolation("%s event %d after %d", description, number, newest)
 		}
 
