@@ -149,3 +149,23 @@ func playLine(t *testing.T, c *Checker, line string) {
 		t.Fatalf("%s: unknown statement", line)
 	}
 }
+
+func TestOnlyRetriesOfManyPublishersMayArriveTwice(t *testing.T) {
+	for publishers, want := range map[int]int{maxKnownPublishers: 2, maxKnownPublishers + 1: 1} {
+		c := New(Notices{})
+		playLine(t, c, "do a connect")
+		playLine(t, c, "subscribe s t")
+		for n := 1; n <= publishers; n++ {
+			playLine(t, c, "do p connect")
+			playLine(t, c, fmt.Sprint("publish t #1 ", n))
+			playLine(t, c, fmt.Sprint("get s ", n))
+		}
+
+		c.Sent("t", 1, 2)
+		playLine(t, c, "get s 1 2")
+
+		if got := c.Violations(); len(got) != want {
+			t.Errorf("with %d publishers, the violations are %q, want %d", publishers, got, want)
+		}
+	}
+}

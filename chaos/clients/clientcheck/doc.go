@@ -34,6 +34,8 @@
 //   - Across a publisher's connections, the order needs once and keep.
 //   - A backend's event has no order if it has failed, or was in flight when a fault took effect,
 //     or during a partition in which no side kept a majority.
+//   - A handler with more than 1,024 publishers can get an event twice if it was retried before its
+//     acknowledgement.
 //   - For an ordinary handler, the rule restarts after a lost connection or a node's outage, and
 //     for a retried event after a planned move.
 //

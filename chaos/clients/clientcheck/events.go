@@ -124,12 +124,29 @@ func (c *Checker) duplicates(h *handler) (found []string) {
 	previous := map[*publication]delivery{}
 	for i, d := range h.deliveries {
 		first, isRepeated := previous[d.publication]
-		if isRepeated && c.isOneSequence(first, d) && !c.isCorrection(h, i) {
+		if isRepeated && c.isOneSequence(first, d) && !c.isCorrection(h, i) && !h.mayHaveForgotten(d.publication) {
 			found = append(found, fmt.Sprintf("%s gets the event %d twice", h.name, d.publication.number))
 		}
 		previous[d.publication] = d
 	}
 	return found
+}
+
+// maxKnownPublishers is the number of publishers whose retries a subscriber recognizes.
+const maxKnownPublishers = 1024
+
+// mayHaveForgotten reports whether a publication was retried before its acknowledgement, and the
+// handler has had too many publishers to recognize that.
+func (h *handler) mayHaveForgotten(p *publication) bool {
+	if p.firstConnection == p.lastConnection {
+		return false
+	}
+
+	publishers := map[*client]bool{}
+	for _, d := range h.deliveries {
+		publishers[d.publication.client] = true
+	}
+	return len(publishers) > maxKnownPublishers
 }
 
 // isCorrection reports whether a handler's delivery with the given index is a retained event that
